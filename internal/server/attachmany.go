@@ -22,10 +22,14 @@ func (s *sessions) AttachMany(ss grpc.BidiStreamingServer[coordv1.AttachManyRequ
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
 	link := multistream.New()
-	fraction := rand.Float64() // all sessions of a client move together
+	// Share one random handover delay, so that all of the client's sessions move to another node
+	// together.
+	fraction := rand.Float64()
 	var streams sync.WaitGroup
 	recvErr := make(chan error, 1)
-	s.running.Go(func() { // exits after the handler returns, when gRPC unblocks Recv
+	// This goroutine outlives the handler briefly, because gRPC unblocks Recv only when the handler
+	// returns.
+	s.running.Go(func() {
 		for {
 			request, err := ss.Recv()
 			if err != nil {

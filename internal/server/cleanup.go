@@ -27,7 +27,8 @@ type cleanup struct {
 
 	plan func(machine.View) machine.Plan
 
-	// fits reports whether the command in a page token matches the request. Permissions are checked only for the request.
+	// fits reports whether the command in a page token matches the request. This check is needed because permissions
+	// are checked against the request, not against the token.
 	fits func(machine.Command) bool
 }
 

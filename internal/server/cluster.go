@@ -31,10 +31,12 @@ type cluster struct {
 	lastStats atomic.Pointer[raftstore.Stats]
 }
 
-// statsPerSecond limits how often Status reads the engine's statistics, which lists the data directory.
+// statsPerSecond limits how often Status reads the engine's statistics, because each read lists the files in the
+// data directory.
 const statsPerSecond = 20
 
-// engineStats returns the engine's statistics. Above statsPerSecond calls per second, it returns cached ones.
+// engineStats returns the engine's statistics. If it is called more than statsPerSecond times per second, it
+// returns a cached result.
 func (c *cluster) engineStats() *raftstore.Stats {
 	stats := c.lastStats.Load()
 	if c.statsRate.Allow() || stats == nil {
@@ -95,7 +97,7 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 		out.Ready, out.NotReadyReason = false, err.Error()
 	}
 	if c.cfg.Removed() {
-		return out, nil // its member list is out of date
+		return out, nil // a removed node's member list is out of date
 	}
 	for _, m := range engine.Members() {
 		out.Members = append(out.Members, c.describeMember(ctx, m, leadership.LeaderID))
@@ -117,7 +119,8 @@ func (c *cluster) describeMember(ctx context.Context, m raftstore.Member, leader
 	return out
 }
 
-// maxMembers is far above any sensible cluster size, because each additional voter slows Raft down.
+// maxMembers limits the size of a cluster. Any sensible cluster is far smaller, because each additional voter
+// slows Raft down.
 const maxMembers = 64
 
 // AddMember implements coordv1.ClusterServiceServer.
@@ -153,9 +156,9 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 	return &coordv1.AddMemberResponse{Member: &coordv1.Member{Id: m.ID, PeerAddress: m.Address, Voter: m.Voter}}, nil
 }
 
-// vacate marks a member's address as replaced, so that the new node at that address can be added before the
-// member is removed. It must not fail with UNFIT, because coordctl takes that to mean that the leader does not
-// support this step.
+// vacate marks a member's address as replaced, so that a new node can join at that address before the old member
+// is removed. vacate must never return UNFIT, because coordctl interprets that error as "the leader does not
+// support this step".
 func (c *cluster) vacate(ctx context.Context, marked raftstore.Member) (*coordv1.AddMemberResponse, error) {
 	action, address := "member replace "+marked.ID, membership.AddressOf(marked)
 	members := c.cfg.Log.Engine().Members()

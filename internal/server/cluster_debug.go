@@ -37,7 +37,8 @@ func (c *cluster) CollectDebug(req *coordv1.CollectDebugRequest, ss grpc.ServerS
 	}
 	c.cfg.Logger.InfoContext(ss.Context(), "collecting debug data", "with_names", req.GetIncludeNames())
 	d := &debugFiles{ss: ss, redact: redact.New(req.GetHashKey(), req.GetIncludeNames())}
-	// The client compares the clocks when the first file arrives.
+	// Send the time first, because the client compares its clock with this node's when the first file
+	// arrives.
 	if err := d.add("clock.txt", []byte(time.Now().UTC().Format(time.RFC3339Nano)+"\n")); err != nil {
 		return err
 	}
@@ -78,7 +79,7 @@ func (d *debugFiles) add(file string, data []byte) error {
 // addObjects adds a summary of the objects in this node's copy of the state.
 func (c *cluster) addObjects(ctx context.Context, d *debugFiles) error {
 	objects := summarizeObjects(ctx, c.cfg.Replica, d.redact)
-	d.redact.Except(c.cfg.NodeName) // a client on the same host as a node can have the same name
+	d.redact.Except(c.cfg.NodeName) // keep node names readable, even if a client has the same name
 	for _, m := range c.cfg.Log.Engine().Members() {
 		d.redact.Except(c.cfg.Contact(m.ID).Name)
 	}

@@ -20,7 +20,8 @@ const (
 	longestWaits      = 20
 )
 
-// An objectSummary says how many objects there are, and which calls have waited longest.
+// An objectSummary holds the number of objects of each kind, and lists the calls that have waited
+// longest.
 type objectSummary struct {
 	Complete bool                   `json:"complete"` // false if there are too many objects to scan them all
 	Kinds    map[string]*kindCounts `json:"kinds"`

@@ -12,7 +12,8 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// awaitLeaderLimit stays below one minute, the idle timeout of many proxies.
+// awaitLeaderLimit is the maximum time that an AwaitLeader call waits. It is below one minute, which is
+// the idle timeout of many proxies.
 const awaitLeaderLimit = 30 * time.Second
 
 // AwaitLeader implements coordv1.ClusterServiceServer. It reports a new leader even before that leader

@@ -187,16 +187,16 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// rpcTelemetry returns the options for traces and metrics of calls, both received and forwarded.
-// Health checks and reflection are left out because they are frequent, and unknown methods because
-// a client can choose their names.
+// rpcTelemetry returns the options for tracing and measuring both received and forwarded calls. Health checks
+// and reflection are excluded because they are frequent. Unknown methods are excluded because a client can
+// choose arbitrary names for them.
 func (c Config) rpcTelemetry() []otelgrpc.Option {
 	return []otelgrpc.Option{
 		otelgrpc.WithTracerProvider(c.TracerProvider),
 		otelgrpc.WithMeterProvider(c.MeterProvider),
 		otelgrpc.WithPropagators(c.Propagator),
 		otelgrpc.WithFilter(func(i *stats.RPCTagInfo) bool {
-			// AwaitLeader would look like a slow call.
+			// Exclude AwaitLeader, because it blocks by design and would look like a slow call.
 			return strings.HasPrefix(i.FullMethodName, protocolPrefix) && i.FullMethodName != coordv1.ClusterService_AwaitLeader_FullMethodName
 		}),
 	}

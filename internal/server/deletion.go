@@ -15,7 +15,8 @@ import (
 	"coordd.dev/internal/server/protocol"
 )
 
-// maxPreviewed keeps the page token of a deletion below 1 MiB, the size limit of a JSON request.
+// maxPreviewed is the maximum number of objects in one preview. It keeps the page token of a deletion below 1 MiB,
+// the size limit of a JSON request.
 const maxPreviewed = 100_000
 
 // A deletion is the remaining work of a confirmed DeleteObjects. It is encoded in the page token, so that any later
@@ -23,7 +24,7 @@ const maxPreviewed = 100_000
 type deletion struct {
 	prefix       string
 	from         core.Object
-	end          string // the first name of the next preview, or empty
+	end          string // the name at which the next preview starts; empty if there is none
 	fingerprints string // fingerprints of the previewed objects, sorted by object name
 }
 
@@ -105,7 +106,8 @@ func (s *usageService) continueDeletion(ctx context.Context, action string, kind
 	return &coordv1.DeleteObjectsResponse{Progress: done}, nil
 }
 
-// nextStep returns the next step and advances d past it. skipped counts the objects that do not match the preview.
+// nextStep returns the command that deletes the next batch of objects, and advances d past them. The skipped result
+// is the number of objects that were left out because they do not match the preview.
 func (d *deletion) nextStep(view machine.View, following map[string]string) (step *machine.DeleteListed, skipped int64, more bool) {
 	step, work := new(machine.DeleteListed), 0.0
 	for o := range view.Deletable(d.from, d.prefix) {

@@ -124,7 +124,8 @@ func crashOnPanic() {
 	}
 }
 
-// A registry registers services with the gRPC server, and keeps their methods for direct calls.
+// A registry registers services with the gRPC server, and records their handlers so that direct calls can
+// find them.
 type registry struct {
 	grpc    *grpc.Server
 	methods map[string]directMethod // by full name

@@ -42,13 +42,13 @@ type forwarder struct {
 
 	mu     sync.Mutex
 	closed bool
-	conns  map[route]*nodeConn // one per use, for each current or former leader
+	conns  map[route]*nodeConn // one connection per use for each current or former leader
 	calls  map[*forwardedCall]struct{}
 }
 
-// A route identifies a connection by its destination node and its use. Streams and waiting calls
-// can exhaust a connection's HTTP/2 streams, so they get separate connections and never delay
-// renewals.
+// A route identifies a connection by its destination node and by the kind of call that it carries.
+// Streams and waiting calls can exhaust a connection's HTTP/2 streams, so they get separate connections
+// and never delay renewals.
 type route struct {
 	node string
 	use  use
@@ -60,7 +60,7 @@ const (
 	useBrief  use = iota + 1 // unary calls that return immediately
 	useWait                  // unary calls that may wait in the cluster
 	useStream                // streams other than watches
-	useWatch                 // watches, which have small windows
+	useWatch                 // watches, which have small flow-control windows
 )
 
 func useOf(req any) use {
@@ -205,7 +205,8 @@ func (f *forwarder) begin(ctx context.Context, to route, method string) (context
 	return ctx, c, nil
 }
 
-// end cancels and unregisters the call. If it is called more than once, the first err wins.
+// end cancels and unregisters the call. If end is called more than once, the first error remains the
+// cause of the cancellation.
 func (c *forwardedCall) end(err error) {
 	c.cancel(err)
 	c.f.mu.Lock()
@@ -281,8 +282,8 @@ func (f *forwarder) connect(to route) (*nodeConn, error) {
 	return conn, nil
 }
 
-// dial connects to a node, and sets a timeout for the gRPC handshake that follows. The timeouts are
-// short, because forwarded calls wait for the result.
+// dial connects to a node, and sets a timeout for the gRPC handshake that follows. Both timeouts are
+// short, because forwarded calls are blocked until the connection succeeds or fails.
 func (f *forwarder) dial(ctx context.Context, node string) (net.Conn, error) {
 	timeout := time.Second + f.cfg.SetupAllowance()
 	dialing, cancel := context.WithTimeout(ctx, timeout)
@@ -299,13 +300,15 @@ func (f *forwarder) dial(ctx context.Context, node string) (net.Conn, error) {
 func (f *forwarder) dialOptions(u use) []grpc.DialOption {
 	window := int32(windowBytes)
 	if u == useWatch {
-		window = 64 << 10 // gRPC's minimum; each watch can receive this much before its goroutine runs
+		// Use gRPC's minimum window, because each watch can buffer this much before its goroutine reads
+		// anything.
+		window = 64 << 10
 	}
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithInitialWindowSize(window),
 		grpc.WithInitialConnWindowSize(windowBytes),
-		// The leader is trusted, and the state machine limits the size of its responses.
+		// Accept responses of any size: the leader is trusted, and the state machine limits their size.
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
@@ -319,8 +322,9 @@ func (f *forwarder) dialOptions(u use) []grpc.DialOption {
 	}
 }
 
-// cutOthers cancels the calls to all nodes except the leader. It also discards failed connections
-// to the leader, so that gRPC redials without a backoff. (ResetConnectBackoff has a data race.)
+// cutOthers cancels the calls to all nodes except the leader. It also discards failed connections to
+// the leader, so that the next call redials without a backoff. It does not use gRPC's
+// ResetConnectBackoff for this, because that method has a data race.
 func (f *forwarder) cutOthers(leader string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -337,7 +341,7 @@ func (f *forwarder) cutOthers(leader string) {
 	}
 }
 
-// cutWaits cancels the forwarded calls that are waiting for grants, with the error why. Their
+// cutWaits cancels, with the given error, the forwarded calls that are waiting for grants. Their
 // waiters stay queued in the cluster.
 func (f *forwarder) cutWaits(why error) {
 	f.mu.Lock()
@@ -357,7 +361,7 @@ func (c *forwardedCall) moved() error {
 	return apierror.SafeToRetry("forwarded call", "the leader changed")
 }
 
-// close cancels all calls with the error why, and rejects new ones.
+// close cancels all calls with the given error, and rejects new ones.
 func (f *forwarder) close(why error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

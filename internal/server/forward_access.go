@@ -17,14 +17,15 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// checkLeaderAccess rejects the calls that are unsafe to forward if only one of this node and the leader has a
-// credentials file, as happens while access control is rolled out:
+// checkLeaderAccess rejects calls that are unsafe to forward. While access control is being rolled out, this node
+// might have a credentials file when the leader does not, or vice versa. Each case has a risk:
 //
 //   - A leader without a file does not hide other teams' names and usage in its responses.
-//   - A follower without a file forwards the name in a certificate. Leaders up to 0.4.0 mistake it for a principal.
+//   - A follower without a file forwards the name from the client's certificate. Leaders running 0.4.0 or earlier
+//     mistake that name for a principal.
 //
-// The error includes the leader's address, so that the client can call it directly. Renewals and releases are
-// always forwarded.
+// The error includes the leader's address, so that the client can call the leader directly. Renewals and releases
+// are always forwarded.
 func (s *Server) checkLeaderAccess(ctx context.Context, to route, method string, rule admission.MethodRule) error {
 	hasRights := s.admission.HasRights()
 	switch {
@@ -32,7 +33,7 @@ func (s *Server) checkLeaderAccess(ctx context.Context, to route, method string,
 		return nil
 	case !hasRights && s.cfg.Replica.State().Version >= core.VersionOfRawCertificates:
 		return nil
-	case hasRights && strings.HasPrefix(method, protocolPrefix+"ClusterService/"): // its responses hide nothing
+	case hasRights && strings.HasPrefix(method, protocolPrefix+"ClusterService/"): // this service has nothing to hide
 		return nil
 	}
 	leaderHas, err := s.forward.hasRights(ctx, to)
@@ -70,7 +71,8 @@ func (f *forwarder) hasRights(ctx context.Context, to route) (bool, error) {
 	return has, nil
 }
 
-// knownRights returns the result of the last probe, or nil if the connection is nil or has been lost since.
+// knownRights returns the result of the last probe for a credentials file. It returns nil if c is nil, if there has
+// been no probe, or if the connection was lost after the probe.
 func (c *nodeConn) knownRights() *bool {
 	if c == nil || c.GetState() != connectivity.Ready {
 		return nil
@@ -97,7 +99,7 @@ func (c *nodeConn) probeRights(ctx context.Context) (bool, error) {
 	return has, nil
 }
 
-// describeAccess returns StatusResponse.access_control.
+// describeAccess summarizes this node's access control settings for StatusResponse.access_control.
 func (s *Server) describeAccess() string {
 	text := "no credentials file"
 	if s.cfg.Rights != nil {

@@ -12,17 +12,19 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// maxSpread limits how long a client's move to another node is delayed. It fits within the node's shutdown deadline,
-// and is less than half of the time remaining on a default lease when its renewal is due.
+// maxSpread is the longest that the node delays a client's move to another node. The delay must fit within the
+// node's shutdown deadline. It is also less than half of the time that a default lease has left when its renewal is
+// due.
 const maxSpread = 2 * time.Second
 
-// maxLinger limits how long a former leader keeps its connections open. Handling a closed connection costs a client
-// about as much as moving to another node, so clients first get time to renew their leases with the new leader.
+// maxLinger limits how long a former leader keeps its connections open. The delay gives clients time to renew their
+// leases with the new leader first, because handling a closed connection is about as expensive for a client as
+// moving to another node.
 const maxLinger = 5500 * time.Millisecond
 
-// A herd counts long-lived calls that a single event, such as an election or a shutdown, ends together. To avoid a
-// thundering herd on the leader, the node spreads its responses over the time that the leader needs to admit those
-// clients.
+// A herd counts the long-lived calls that would all return at once after an event such as an election or a shutdown.
+// To avoid a thundering herd on the leader, the node spreads its responses to these calls over the time that the
+// leader needs to admit their clients.
 type herd struct{ size atomic.Int64 }
 
 // spread returns the period over which to spread the responses. It is zero for a small herd.
@@ -37,7 +39,8 @@ type leaderNews struct {
 	waves [64]chan struct{} // nil until a call joins the wave
 }
 
-// next returns a channel that is closed during the next announcement at the latest.
+// next returns a channel that is closed by the next call to announce, or earlier if an announcement is already in
+// progress.
 func (n *leaderNews) next() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -66,14 +69,15 @@ func (n *leaderNews) announce(ctx context.Context) {
 type handover struct {
 	herd // streams and waiting calls
 
-	gradual atomic.Bool // set before Server.stopping is closed
+	gradual atomic.Bool // clients are moved gradually; set before Server.stopping is closed
 
-	// These are set before Server.draining is cancelled.
+	// The start and the duration of a gradual handover. Both are set before Server.draining is cancelled.
 	began  time.Time
 	period time.Duration
 }
 
-// joinHandover registers a long-lived call. The caller must pass the call's error to leave before it responds.
+// joinHandover registers a long-lived call. Before responding, the caller must call the returned function with the
+// call's error. During a gradual handover, that function delays a failed call by a random time.
 func (s *Server) joinHandover(ctx context.Context) (leave func(error)) {
 	if admission.IsForwarded(ctx) || s.handover.gradual.Load() {
 		return func(error) {}
@@ -87,7 +91,8 @@ func (s *Server) joinHandover(ctx context.Context) (leave func(error)) {
 	}
 }
 
-// awaitHandover waits until the given fraction of a gradual handover has passed, if there is one.
+// awaitHandover waits until the given fraction of the handover period has passed. It returns immediately unless a
+// gradual handover is in progress.
 func (s *Server) awaitHandover(ctx context.Context, fraction float64) {
 	h := &s.handover
 	if !h.gradual.Load() {
@@ -122,8 +127,8 @@ func (s *Server) handOverClients(ctx context.Context) {
 	}
 }
 
-// linger gives the clients of a former leader time to move. It returns early if this node is elected again after the
-// given term, because no other node can then serve until it has exited.
+// linger keeps a former leader running while its clients move to the new leader. It returns early if this node is
+// elected again after the given term, because no other node can then serve clients until this one has exited.
 func (s *Server) linger(ctx context.Context, term uint64) {
 	ctx, cancel := context.WithTimeout(ctx, min(4*s.handover.period, maxLinger))
 	defer cancel()

@@ -7,12 +7,12 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// A call that covers all kinds does not require permission for the optional kinds, so that older
-// credentials files remain valid. Instead, these functions remove the kinds that the caller may not read
-// from the response.
+// A call that covers objects of all kinds does not require permission for the optional kinds (see
+// core.Kind.Optional), so that older credentials files remain valid. Instead, the functions in this file
+// filter the response to remove any kinds that the caller may not read.
 
-// hideInList truncates a list at its first hidden object; optional kinds sort last. Skipping the object
-// would not be enough, because the next page token could reveal its name.
+// hideInList truncates a list at its first hidden object. Only optional kinds can be hidden, and they
+// sort last. Skipping the object would not be enough, because the next page token could reveal its name.
 func hideInList(list *machine.ObjectList, hidden []core.Kind) {
 	if i := slices.IndexFunc(list.Objects, func(s machine.Summary) bool { return slices.Contains(hidden, s.On.Kind) }); i >= 0 {
 		list.Objects, list.More = list.Objects[:i], false

@@ -23,7 +23,9 @@ func (s *sessions) CheckKeys(ctx context.Context, req *coordv1.CheckKeysRequest)
 	for i, data := range req.GetOps() {
 		op, _ := protocol.ParseKeyOp(data) // Serve has rejected invalid ops
 		if _, why := s.admission.PermitKeyOp(admission.CallerOf(ctx), op); why != "" {
-			response.Checks[i].Reset() // the follower then submits the op, which is rejected and audited
+			// Reveal nothing about a forbidden op. The follower then submits the op, and the leader
+			// rejects and audits it.
+			response.Checks[i].Reset()
 		}
 	}
 	return response, nil

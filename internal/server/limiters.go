@@ -54,7 +54,9 @@ func (s *limiters) ReserveTokens(ctx context.Context, req *coordv1.ReserveTokens
 // CancelReservation implements coordv1.LimiterServiceServer.
 func (s *limiters) CancelReservation(ctx context.Context, req *coordv1.CancelReservationRequest) (*coordv1.CancelReservationResponse, error) {
 	op := &coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_CANCEL, Reservation: req.GetReservation()}
-	if len(op.GetReservation()) == 0 { // the reservation had no delay, so it is already due
+	// ReserveTokens returns an empty reservation if there was no delay. It is too late to cancel those
+	// tokens.
+	if len(op.GetReservation()) == 0 {
 		op.Reservation = make([]byte, machine.ReservationSize) // matches no reservation
 	}
 	o, err := s.apply(ctx, "cancel reservation of", req, op)

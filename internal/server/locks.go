@@ -54,7 +54,7 @@ func (s *Server) endCall(ctx context.Context, action string, lease *coordv1.Leas
 }
 
 // endCallAs is like endCall, but also lets the client report that it never used the hold. If the
-// cluster version is too old to support this, the "unused" argument is ignored.
+// cluster's state machine version is too old to support this, the "unused" argument is ignored.
 func (s *Server) endCallAs(ctx context.Context, action string, lease *coordv1.Lease, field, request string, unused bool) error {
 	c, err := protocol.ParseLease(action, lease)
 	if err != nil {

@@ -59,7 +59,8 @@ func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.K
 	return s, nil
 }
 
-// parsePage validates a request's offset and limit. field is the prefix of their names in error messages.
+// parsePage validates a request's offset and limit. Error messages prepend the field argument to the names
+// "offset" and "limit".
 func parsePage(action, field string, offset, limit, maxLimit int32) (machine.Page, error) {
 	switch {
 	case offset < 0:
@@ -158,8 +159,9 @@ func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest)
 	return out, nil
 }
 
-// explainPage explains an object, listing one page of its waiters. Each expected wait is computed as if
-// the page were at the head of the queue, plus the time needed to serve the waiters ahead of the page.
+// explainPage builds the ExplainObject response for one page of an object's waiters. It first estimates
+// each waiting time as if the page were at the head of the queue, and then adds the time needed to serve
+// the waiters ahead of the page.
 func explainPage(view machine.View, on core.Object, page machine.Page, past []replica.KeptChange) *coordv1.ExplainObjectResponse {
 	head, waiters := view.Describe(on), view.Waiters(on, page)
 	d := *head
@@ -178,7 +180,7 @@ func explainPage(view machine.View, on core.Object, page machine.Page, past []re
 	for i, wait := range out.ExpectedWaits {
 		out.ExpectedWaits[i] = protocol.Duration(int64(min(float64(wait.AsDuration())+turns*float64(median), math.MaxInt64/2)))
 	}
-	waits := expectedWaits(head, median) // so that all pages agree
+	waits := expectedWaits(head, median) // use the head of the queue, so that every page reports the same estimate
 	out.ExpectedWaitOfNext = durationpb.New(waits[len(waits)-1])
 	return out
 }

@@ -15,16 +15,17 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// A survey asks all members for their applied index. They respond at different times, so in a busy cluster
-// an early response looks like lag. The survey therefore queries the members that seem to be behind a
-// second time. Any entries that they still lack are real lag, because another member had applied those
-// entries before the second query.
+// A survey asks all members for their applied index. The members respond at different times, so in a busy
+// cluster a member that responds early appears to lag. The survey therefore has a second round, which queries
+// those members again. A member that is still behind is really lagging, because another member had applied the
+// missing entries before the second round began.
 const (
-	surveyLimit     = 500 * time.Millisecond // for both rounds
+	surveyLimit     = 500 * time.Millisecond // timeout for both rounds together
 	firstRoundLimit = 400 * time.Millisecond
 	surveyLifetime  = time.Second // how long the result is cached
 
-	// maxSurveyAllowance limits how much longer a survey waits for slow connections, so that pages still load.
+	// maxSurveyAllowance limits the extra time that a survey allows for slow connections, so that the
+	// console's pages still load.
 	maxSurveyAllowance = 2 * time.Second
 
 	maxProblemBytes = 1 << 10
@@ -65,7 +66,7 @@ func (c *surveyCache) join() (s *survey, isNew bool) {
 func (o *overview) SurveyMembers(ctx context.Context, _ *coordv1.SurveyMembersRequest) (*coordv1.SurveyMembersResponse, error) {
 	s, isNew := o.surveys.join()
 	if isNew {
-		s.members = o.survey(context.WithoutCancel(ctx)) // other callers may wait for it
+		s.members = o.survey(context.WithoutCancel(ctx)) // other callers may be waiting for this survey
 		s.ended = time.Now()
 		close(s.done)
 	}

@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// leaderWait is how long a call waits during an election. Otherwise clients would have to poll.
+	// leaderWait is how long a call waits for a leader to be elected. Without this wait, clients would have to
+	// poll during an election.
 	leaderWait = time.Second
 )
 
@@ -33,7 +34,7 @@ func (s *Server) leaving() error { return apierror.Stopping(s.leadership.Address
 // leader to be elected. It never returns the node that forwarded the call: that node has lost
 // leadership, even if this node has not noticed yet.
 func (s *Server) route(ctx context.Context, action string) (leader string, err error) {
-	var limit <-chan time.Time // most calls need no timer
+	var limit <-chan time.Time // created on demand, because most calls never wait
 	for {
 		l, changed := s.cfg.Log.Leadership()
 		founded := s.cfg.Replica.Founded()
@@ -44,7 +45,7 @@ func (s *Server) route(ctx context.Context, action string) (leader string, err e
 		case l.LeaderID != "" && l.LeaderID != s.cfg.NodeID && l.LeaderID != admission.ForwarderOf(ctx):
 			return l.LeaderID, nil
 		case !l.Leading:
-			founded = nil // it is irrelevant here, and may be closed already
+			founded = nil // only the leader waits for the bootstrap; a closed channel would cause a busy loop
 		}
 		if limit == nil {
 			limit = time.After(leaderWait)
@@ -236,7 +237,8 @@ type streamWithContext struct {
 
 func (b streamWithContext) Context() context.Context { return b.ctx }
 
-// closedDelay is how long a client should wait before retrying on a closed node.
+// closedDelay is how long a client should wait before retrying a call that was rejected because the node is closed
+// (see Server.closed).
 const closedDelay = time.Second
 
 // errAwaitsRestore is the readiness error of a node that is waiting for a backup to be restored.
@@ -310,12 +312,11 @@ func (s *Server) Leader() (address string, known bool) {
 	return s.leadership.AddressOf(l.LeaderID), true
 }
 
-// checkCallCluster rejects a call whose metadata names another cluster. A client can reach the wrong
-// node through a load balancer, or if an address has been reassigned. A call without this metadata is
-// served.
+// checkCallCluster rejects a call whose metadata names another cluster. A client can reach the wrong node through
+// a load balancer, or if an address has been reassigned. A call without this metadata is served.
 //
-// Until this node knows its cluster, it rejects the calls that it would serve from its own state, as
-// indicated by servedHere. It admits the others, because the leader checks them again.
+// Set servedHere if this node would serve the call from its own state. Such calls are rejected until the node
+// knows its cluster id. Other calls are admitted in the meantime, because the leader checks them again.
 func (s *Server) checkCallCluster(ctx context.Context, method string, servedHere bool) error {
 	named := metadata.ValueFromIncomingContext(ctx, endpoint.MetadataKey)
 	if len(named) == 0 || servesAnyCluster(method) {

@@ -22,16 +22,16 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// run reacts to leadership changes. It closes streams from earlier terms, bootstraps the cluster,
-// ticks the log while this node is the leader, and updates the health status. It returns an error
-// if the node must stop.
+// run is the server's main loop, which reacts to leadership changes. It closes streams from earlier
+// terms, bootstraps the cluster and updates the health status. On the leader, it also proposes ticks,
+// which are empty entries that advance the cluster clock. It returns an error if the node must stop.
 func (s *Server) run(ctx context.Context) error {
 	var c leaderTasks
 	defer c.end()
-	ticked := false // if set, the timer is not needed until the tick's entry has been applied
+	ticked := false // a tick was just proposed, so no timer is needed until it has been applied
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	opening := time.NewTimer(0) // fires when the wait after a restore ends
+	opening := time.NewTimer(0) // fires when a restored cluster starts accepting sessions
 	defer opening.Stop()
 	for {
 		leadership, changed := s.cfg.Log.Leadership()
@@ -137,9 +137,9 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 	s.running.Go(func() { s.leadership.LookUp(lookup, to.LeaderID) })
 }
 
-// cutWaitsWithoutLeader cancels the waiting forwarded calls if there is still no leader after
-// leaderWait. This node may be partitioned from the others, in which case it would never hear of a
-// grant. ctx is cancelled when a leader is known again.
+// cutWaitsWithoutLeader cancels the forwarded calls that are waiting for grants, if there is still no
+// leader after leaderWait. This node may be partitioned from the others, in which case those calls would
+// never receive their grants. The run loop cancels ctx when a leader is known again.
 func (s *Server) cutWaitsWithoutLeader(ctx context.Context) {
 	limit := time.NewTimer(leaderWait)
 	defer limit.Stop()
@@ -206,8 +206,8 @@ func (s *Server) checkState() error {
 		return nil
 	}
 	for _, n := range v.Hashes {
-		// A node that has restarted to rebuild its state replays old verdicts too. Ignore those about its
-		// earlier state.
+		// A node that has restarted to rebuild its state also replays the results of old comparisons.
+		// Ignore any result that refers to the node's state before the restart.
 		current := slices.Contains(s.cfg.Replica.Progress().StateHashes, replica.StateHash{Index: v.Index, Hash: n.Hash})
 		if n.Node == s.cfg.NodeID && n.Hash != majority && current {
 			return fmt.Errorf("compare state at entry %d: %w: its hash is %016x, but the majority's is %016x", v.Index, ErrDiverged, n.Hash, majority)

@@ -50,7 +50,8 @@ const (
 	windowBytes = 1 << 20 // initial flow-control window for streams and connections
 	headerBytes = 16 << 10
 
-	// readBufferBytes is allocated for each connection; gRPC's default is 32 KiB. Larger reads bypass the buffer.
+	// readBufferBytes is the size of each connection's read buffer; gRPC's default is 32 KiB. Larger reads bypass
+	// the buffer.
 	readBufferBytes = 1 << 10
 
 	// headerTableBytes limits each connection's HPACK table. Every call adds a different grpc-timeout value, so
@@ -58,7 +59,7 @@ const (
 	headerTableBytes = 1 << 10
 
 	handshakeLimit = 5 * time.Second
-	pingInterval   = 20 * time.Second // between keepalive pings to an idle client
+	pingInterval   = 20 * time.Second // time between keepalive pings to an idle client
 	pingTimeout    = 10 * time.Second
 	transferLimit  = 3 * time.Second  // timeout for a leadership transfer
 	electionLimit  = 10 * time.Second // timeout for the election that follows a transfer
@@ -306,7 +307,7 @@ func (s *Server) Stop(ctx context.Context) error {
 		return nil
 	}
 	s.health.Shutdown()
-	s.keys.Close(ctx) // must come first, because its final calls still need to be routed
+	s.keys.Close(ctx) // must come first, because closing it makes calls that still need to be routed
 	s.handOverClients(ctx)
 	err := s.drain(ctx)
 	s.forward.closeConns()

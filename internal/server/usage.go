@@ -26,8 +26,8 @@ type usageService struct {
 	coordv1.UnimplementedUsageServiceServer
 	*Server
 
-	// These semaphores allow one large scan of the state at a time. Administrators have their own, so that they never
-	// wait behind teams.
+	// Each of these semaphores allows one large scan of the state at a time. Administrators have their own semaphore,
+	// so that they never wait for other clients' scans.
 	teamScans, adminScans chan struct{}
 }
 
@@ -82,7 +82,7 @@ func (s *usageService) GetUsage(ctx context.Context, req *coordv1.GetUsageReques
 	}
 	out := usage.Report(ledger, clients, seesAll)
 	usage.AddCapacity(out, s.cfg.Capacity, s.admission.Reader(admission.CallerOf(ctx)))
-	if engine := s.cfg.Log.Engine(); engine.Name() == "etcd" { // Raft's statistics would list the data directory
+	if engine := s.cfg.Log.Engine(); engine.Name() == "etcd" { // skip Raft, whose Stats method lists the data directory
 		if warning := engine.Stats().EtcdWarning; warning != "" {
 			out.Warnings = slices.Insert(out.Warnings, 0, warning)
 		}

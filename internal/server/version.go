@@ -10,7 +10,7 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// firstUpgradeWait returns how long the first calls wait for the first Upgrade.
+// firstUpgradeWait returns the maximum time for which awaitFirstUpgrade delays calls.
 func (s *Server) firstUpgradeWait() time.Duration {
 	wait := 3 * time.Second // enough for two membership checks, even if the first one times out
 	if !s.proposedBootstrap.Load() && len(s.cfg.Log.Engine().Members()) > 1 {

@@ -18,7 +18,7 @@ import (
 	"coordd.dev/internal/server/watchbuffer"
 )
 
-// newWatchBuffers returns a pool that counts against the serving class.
+// newWatchBuffers returns the node's pool of watch buffers. Their memory is charged to capacity.Serving.
 func newWatchBuffers(cfg *Config) *watchbuffer.Pool {
 	return watchbuffer.New(watchbuffer.Config{
 		MaxBytes: cfg.WatchBytes, Logger: cfg.Logger,
@@ -35,11 +35,14 @@ func (s *Server) newWatchQueue(ctx context.Context) *watchbuffer.Queue {
 	if cancel, ok := ctx.Value(cancelDirectKey{}).(context.CancelFunc); ok {
 		return s.watchBuffers.NewQueue(client, watchbuffer.Link{Abort: cancel})
 	}
-	_ = grpc.SetSendCompressor(ctx, encoding.Identity) // gRPC would queue a compressed copy; this fails only if the stream has ended
+	// Disable compression, because gRPC would queue a compressed copy of each response. This call fails
+	// only if the stream has ended.
+	_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	p, _ := peer.FromContext(ctx)
 	conn := p.LocalAddr.(connAddr).conn
-	// A gRPC server cannot reset a single stream, and the trailers wait behind the unread response. Unlike
-	// closing a TLS connection, setting its deadline does not block.
+	// To abort the watch, break the whole connection: a gRPC server cannot reset a single stream, and an
+	// error in the trailers would be queued behind the unread response. Set a deadline in the past instead
+	// of calling Close, because closing a TLS connection can block.
 	link := watchbuffer.Link{Abort: func() { _ = conn.SetDeadline(time.Unix(1, 0)) }}
 	if admission.IsForwarded(ctx) {
 		link.Window = conn.window
@@ -67,8 +70,8 @@ func (c *forwardedCall) watch(ctx context.Context, ss grpc.ServerStream) error {
 	}
 }
 
-// exposingCredentials gives handlers access to their connection. It attaches the connection to the
-// local address, because gRPC does not expose the connection itself.
+// exposingCredentials gives handlers access to their connection, which gRPC does not expose. It does so by
+// wrapping the connection's local address in a connAddr, which handlers can get from peer.FromContext.
 type exposingCredentials struct {
 	credentials.TransportCredentials
 }

@@ -24,9 +24,9 @@ import (
 
 // Metadata keys. All except authorizationKey are accepted only from other nodes.
 const (
-	principalKey     = "coordd-principal"   // of the client whose call another node forwards
-	addressKey       = "coordd-address"     // of that client
-	workloadKey      = "coordd-workload"    // of that client, if it presented a JWT
+	principalKey     = "coordd-principal"   // principal of the client whose call is being forwarded
+	addressKey       = "coordd-address"     // that client's address
+	workloadKey      = "coordd-workload"    // that client's workload, if it presented a JWT
 	mappingKey       = "coordd-mapping"     // see Caller.mapping
 	certificateKey   = "coordd-certificate" // see Caller.rawCertificate
 	nodeKey          = "coordd-node"        // the node that forwards the call
@@ -40,14 +40,14 @@ type Caller struct {
 	address  string
 	via      string // the node that forwarded the call, or ""
 	isNode   bool   // see WithNodeCaller
-	mapping  string // the entry that the JWT matched; set only for CheckRight
+	mapping  string // the credentials file entry that the JWT matched; set only for CheckRight
 
 	rawCertificate bool // the principal is just the name in a certificate, because the node has no credentials file
 
 	clientOnce sync.Once
 	client     quota.Client // see clientOf
 
-	index  atomic.Uint64 // of the call's log entry; 0 if none
+	index  atomic.Uint64 // index of the call's log entry; 0 if there is none
 	detail string        // see SetDetail
 }
 
@@ -112,7 +112,7 @@ func BindSecret(ctx context.Context, secret machine.Secret) machine.Secret {
 }
 
 // identify determines the caller from the client's token or certificate, or from the metadata of a forwarded call.
-// known is false if the client has no credentials.
+// The known result is false if the client has no credentials.
 func (c *Controller) identify(ctx context.Context) (caller *Caller, known bool, err error) {
 	caller = &Caller{}
 	p, _ := peer.FromContext(ctx)
@@ -228,12 +228,13 @@ func (c *Controller) countedClient(ctx context.Context) quota.Client {
 	return c.clientOf(CallerOf(ctx))
 }
 
-// clientOf returns the client that a caller belongs to, whichever node it is connected to.
+// clientOf returns the quota client (a principal or a host) that a caller belongs to, even if another node
+// forwarded the call.
 func (c *Controller) clientOf(a *Caller) quota.Client {
 	if a == nil {
 		return quota.Nobody
 	}
-	a.clientOnce.Do(func() { a.client = c.findClient(a) }) // streams call this for every frame
+	a.clientOnce.Do(func() { a.client = c.findClient(a) }) // cached, because streams need it for every frame
 	return a.client
 }
 

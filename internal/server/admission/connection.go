@@ -23,7 +23,7 @@ import (
 // Limits on blocked calls, each of which needs a goroutine.
 const (
 	maxWaitingCalls = 200    // per connection, including calls that are forwarded to the leader
-	maxGatewayCalls = 10_000 // for all of the gateway's direct calls together, unless Quota.Calls needs more
+	maxGatewayCalls = 10_000 // total for the gateway's direct calls; raised if Quota.Calls requires more
 )
 
 // A connection holds this node's state for a connection from a client or another node.
@@ -31,7 +31,7 @@ type connection struct {
 	fromNode     bool
 	maxWaiting   int64
 	waitingCalls atomic.Int64
-	turn         chan struct{} // held by its first stream that waits in PaceStream
+	turn         chan struct{} // semaphore that lets the connection's streams into PaceStream's queue one at a time
 }
 
 func newConnection(fromNode bool, maxWaiting int64) *connection {
@@ -51,8 +51,8 @@ type connectionKey struct{}
 // identify the original caller.
 func FromNodes(l net.Listener) net.Listener { return markedListener{l} }
 
-// A markedListener marks its connections through the type of their remote address, because gRPC exposes nothing else
-// about a connection.
+// A markedListener marks its connections as coming from other nodes. The mark is the Go type of the remote address,
+// because gRPC exposes nothing else about a connection.
 type markedListener struct{ net.Listener }
 
 // Accept implements net.Listener.
@@ -129,7 +129,7 @@ func (c *Controller) LimitWaitingCall(ctx context.Context, req any) (leave func(
 	}, nil
 }
 
-// charge counts a cost of serving the caller against the node's memory until refund is called.
+// charge counts the cost of serving the caller against the node's memory limit, until refund is called.
 func (c *Controller) charge(ctx context.Context, class capacity.Class, cost int64) (refund func()) {
 	client := c.clientOf(CallerOf(ctx))
 	c.cfg.Capacity.Charge(client, class, cost)
@@ -142,16 +142,17 @@ func IsForwarded(ctx context.Context) bool {
 	return ok && l.fromNode
 }
 
-// A connectionInfo is the AuthInfo of calls from another node. The owner of the
-// listener is responsible for their identity.
+// A connectionInfo is the AuthInfo of calls from another node. The code that provides the listener is responsible
+// for authenticating that node.
 type connectionInfo struct{ credentials.CommonAuthInfo }
 
 // AuthType implements credentials.AuthInfo.
 func (connectionInfo) AuthType() string { return "passed" }
 
-// serverCredentials authenticate connections. A gRPC server uses the same credentials for all its listeners, so
-// connections from other nodes are recognized by their Go type. An address would not be reliable, because a client
-// could have any. All other connections are from clients, which must use TLS if it is configured.
+// serverCredentials performs the handshake on new connections. A gRPC server uses the same credentials for all its
+// listeners, so connections from other nodes are recognized by their Go type. Recognizing them by address would be
+// unreliable, because a client could have any address. All other connections are from clients, which must use TLS if
+// it is configured.
 type serverCredentials struct {
 	credentials.TransportCredentials
 }
@@ -184,7 +185,7 @@ func (d serverCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials
 // the TLS alert that tells the client why.
 type handshakeConn struct {
 	net.Conn
-	done bool // the handshake succeeded; set before others see the connection
+	done bool // the handshake succeeded; set before other goroutines can access the connection
 }
 
 // Close implements net.Conn.

@@ -88,7 +88,9 @@ var errNoCredentials = errors.New("no credentials")
 // unauthenticated records an authentication failure in the audit log and returns the error for the
 // client.
 func (c *Controller) unauthenticated(caller *Caller, method string, cause error) error {
-	if !caller.isNode || method != coordv1.ClusterService_Status_FullMethodName { // followers probe for access control this way
+	// Do not audit the anonymous Status call that a follower makes to find out whether this node has access
+	// control.
+	if !caller.isNode || method != coordv1.ClusterService_Status_FullMethodName {
 		c.record(caller, method, Permission{}, audit.Unauthenticated, cause.Error(), 0)
 	}
 	hint := "use a token or certificate listed in the credentials file"

@@ -10,11 +10,12 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// A receiver that acknowledges elements can move them to the dead-letter channel by failing them. It therefore needs
-// permission to acquire that channel too, as does a caller that replaces the retry policy. The channel's name comes
-// from the policy at the time of the call. Later changes to the policy or the permissions do not affect the call.
+// A receiver that must acknowledge its elements can also fail them, which can move them to the dead-letter channel.
+// The receiver therefore needs permission to acquire the dead-letter channel too. So does a caller that replaces the
+// retry policy. The name of the dead-letter channel is read from the policy at the time of the call. Later changes
+// to the policy or the permissions do not affect the call.
 
-// appendDeadLetter appends the permission for the dead-letter channel of a channel, if it has one.
+// appendDeadLetter appends the permission to acquire the given channel's dead-letter channel, if it has one.
 func (c *Controller) appendDeadLetter(to []Permission, channel string) []Permission {
 	return appendChannel(to, c.cfg.Traits(protocol.Object(core.Channel, channel)).Policy.DeadLetter)
 }
@@ -57,7 +58,7 @@ func (c *Controller) appendDeadLettersOfRequest(to []Permission, req any) []Perm
 			to = c.appendDeadLetter(to, r.GetName())
 		}
 	case *coordv1.SelectRequest:
-		for _, a := range r.GetArms()[:min(len(r.GetArms()), core.MaxArms)] { // Select rejects any more
+		for _, a := range r.GetArms()[:min(len(r.GetArms()), core.MaxArms)] { // Select rejects calls with more arms
 			if a.GetAcknowledge() && a.GetKind() == coordv1.Kind_KIND_CHAN {
 				to = c.appendDeadLetter(to, a.GetName())
 			}

@@ -17,14 +17,16 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// This file rejects growth before it reaches the log, if the nodes have no room for it or if a quota
-// would reject it anyway.
+// This file rejects ops that would grow the state, before they reach the log. An op is rejected if the nodes
+// have no room for it, or if the state machine would reject it anyway for exceeding a quota.
 
-// largePayload is the size from which checking an op's quota in advance is cheaper than replicating the op.
+// largePayload is the payload size at which checking an op's quota in advance becomes cheaper than
+// replicating the op.
 const largePayload = 4 << 10
 
-// These values take the place of the limit in an OpRefuse, and return in the op's outcome. The log
-// contains them, so they must never be reordered.
+// These values encode why an op was rejected. LimitGrowth stores one in the N field of an OpRefuse, in place
+// of a limit, and the state machine returns it in the op's outcome. The values are written to the log, so
+// they must never be reordered.
 const (
 	overMapQuota int64 = -1 - iota
 	overChannelQuota
@@ -94,7 +96,8 @@ func (c *Controller) AdmitSession(ctx context.Context, action string) error {
 
 // checkRoom returns an error if the nodes have no room for another session or watch of the caller.
 func (c *Controller) checkRoom(caller *Caller, r *capacity.Request, action string, counter telemetry.Limit) error {
-	if caller != nil && caller.isNode { // Redis clients release their keys through the nodes' sessions
+	// Never reject a node's own session, because Redis clients need it to release their keys.
+	if caller != nil && caller.isNode {
 		return nil
 	}
 	r.Client = c.clientOf(caller)
@@ -149,14 +152,14 @@ func (c *Controller) exceededQuota(caller *Caller, o *protocol.Outcome) (quota.U
 	if u, exceeds := ledger.Exceeds(client, resource, core.MaxValue); exceeds {
 		return u, true
 	}
-	return ledger.Usage(client, resource), true // space has been freed since
+	return ledger.Usage(client, resource), true // space has been freed since the rejection
 }
 
 // explainCapacity describes the current usage of the resource that caused a rejection.
 func (c *Controller) explainCapacity(caller *Caller, reason int64) (capacity.Usage, *operror.Error) {
 	usages := c.cfg.Capacity.Usages()
 	i := slices.IndexFunc(usages, func(u capacity.Usage) bool { return !u.Assumed && reasonOf(u.Resource) == reason })
-	if i < 0 { // the voter has been removed since
+	if i < 0 { // the voter with that limit has been removed since the rejection
 		return capacity.Usage{}, operror.New("", "a node was low on memory or disk space", "check `coordctl usage`")
 	}
 	return usages[i], usage.ExplainCapacity(c.cfg.Capacity, usages[i], c.Reader(caller))

@@ -53,8 +53,8 @@ type limitedListener struct {
 	mu      sync.Mutex
 	open    int
 	perHost map[string]int // open connections by host
-	warned  time.Time      // when add last logged a rejection
-	refused int            // since then
+	warned  time.Time      // when a warning about rejections was last logged
+	refused int            // connections rejected since that warning
 }
 
 // warnInterval is the minimum time between warnings about rejections.
@@ -75,7 +75,8 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 	}
 }
 
-// hostOf returns the host of an address, or "" if its connections are only counted in total.
+// hostOf returns the host of an address. It returns "" for loopback and non-TCP addresses, which are exempt from
+// the per-host limit.
 func hostOf(a net.Addr) string {
 	tcp, ok := a.(*net.TCPAddr)
 	if !ok || tcp.IP.IsLoopback() {

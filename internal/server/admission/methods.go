@@ -14,8 +14,8 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// This file lists the permissions that each method and op requires. Methods that are not listed are rejected, and a
-// test fails.
+// This file lists the permissions that each method and op requires. Calls to an unlisted method are rejected, and a
+// test checks that no method is missing.
 
 // A Permission is the right to do something with a resource.
 type Permission struct {
@@ -25,21 +25,21 @@ type Permission struct {
 
 // A MethodRule says who may call a method.
 type MethodRule struct {
-	public         bool                       // needs no principal
-	nodesOnly      bool                       // needs a caller from WithNodeCaller
-	permissions    []Permission               // of every request
-	permissionsFor func(req any) []Permission // of one request; if it returns none, nobody may make the call
+	public         bool                       // the caller does not have to authenticate
+	nodesOnly      bool                       // only nodes may call the method; see WithNodeCaller
+	permissions    []Permission               // permissions that every request requires
+	permissionsFor func(req any) []Permission // returns what one request requires; an empty result forbids the call
 	opensSession   bool                       // the audit log records the new session
-	awaitsLeader   bool                       // each program keeps one such call open, which must not use up the quota of its other calls
-	alwaysAudited  bool                       // an operator's change that does not require admin
-	neverLimited   bool                       // it renews or releases, or checks the node: load never prevents it (rule H1)
+	awaitsLeader   bool                       // has a separate quota, because each program keeps one such call open
+	alwaysAudited  bool                       // audited although it needs no admin permission, as an operator's change
+	neverLimited   bool                       // exempt from quotas, like renewals, releases and health checks (rule H1)
 }
 
 // anyPrincipal is the rule for methods that every principal may call. Most of them act on a session, so the caller
 // also needs that session's secret.
 func anyPrincipal() MethodRule { return MethodRule{} }
 
-// neverLimited is anyPrincipal for methods that no quota limits.
+// neverLimited is like anyPrincipal, but also exempts the method from quotas.
 func neverLimited() MethodRule { return MethodRule{neverLimited: true} }
 
 // RenewsOrReleases reports whether a method only maintains or gives up what the caller's session already has.
@@ -47,7 +47,7 @@ func (r MethodRule) RenewsOrReleases() bool {
 	return r.neverLimited && r.permissions == nil && r.permissionsFor == nil
 }
 
-// exempt returns the rule for a method that no quota limits.
+// exempt returns a copy of the rule that also exempts the method from quotas.
 func (r MethodRule) exempt() MethodRule {
 	r.neverLimited = true
 	return r
@@ -123,7 +123,8 @@ func clusterAdmin() MethodRule {
 	return MethodRule{permissions: []Permission{{rights.Admin, rights.Resource{Kind: rights.Cluster}}}}
 }
 
-// resource returns the Resource for one object. It truncates long names as the log does.
+// resource returns the Resource for one object. It truncates long names in the same way as the commands in the log
+// (see protocol.Clip).
 func resource(k core.Kind, name string) rights.Resource {
 	return rights.Resource{Kind: rights.Kind(k), Name: protocol.Clip(name, core.MaxName)}
 }
@@ -341,7 +342,7 @@ func opPermissions(to []Permission, op *machine.Op) []Permission {
 	switch op.Type {
 	case machine.OpEnd, machine.OpRelease, machine.OpProclaim, machine.OpTransfer, machine.OpComplete, machine.OpAck,
 		machine.OpReleaseSlots, machine.OpNack, machine.OpNoop, machine.OpLeave, machine.OpRefuse:
-		return to // these concern the session's own calls only
+		return to // these ops affect only the session's own calls
 	case machine.OpKey:
 		return to // see PermitKeyOp
 	case machine.OpWait, machine.OpCondWait:

@@ -47,7 +47,7 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(co
 		if c.cfg.Audit == nil {
 			continue
 		}
-		if op.Type != machine.OpRedrive { // a redrive is always audited, as in served
+		if op.Type != machine.OpRedrive { // a redrive is always audited; see MethodRule.alwaysAudited
 			permissions = c.audited(permissions)
 		}
 		allowed = append(allowed, permissions...)

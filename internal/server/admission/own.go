@@ -20,7 +20,8 @@ func PrincipalFilter(ctx context.Context, req SessionsRequest) (principal string
 	return req.GetPrincipal(), req.GetPrincipal() != ""
 }
 
-// isAboutCaller reports whether a request only reads the caller's own rights, usage or sessions, and so needs no rule.
+// isAboutCaller reports whether a request only reads the caller's own rights, usage or sessions. Such a request does
+// not need an allow rule in the credentials file.
 func (c *Controller) isAboutCaller(ctx context.Context, req any) bool {
 	ownSessions := func(r SessionsRequest) bool {
 		principal, ok := PrincipalFilter(ctx, r)
@@ -29,7 +30,7 @@ func (c *Controller) isAboutCaller(ctx context.Context, req any) bool {
 	switch r := req.(type) {
 	case *coordv1.CheckRightRequest:
 		return r.GetPrincipal() == "" || r.GetPrincipal() == PrincipalOf(ctx)
-	case *coordv1.GetUsageRequest: // the response includes other clients only if SeesAllClients
+	case *coordv1.GetUsageRequest: // the response includes other clients only if SeesAllClients is true
 		return r.GetHost() == "" && (r.GetPrincipal() == "" || r.GetPrincipal() == PrincipalOf(ctx))
 	case *coordv1.ListSessionsRequest:
 		return ownSessions(r)

@@ -10,9 +10,10 @@ import (
 )
 
 // After a leader change, all clients open their streams at the same moment. Go's scheduler has no priorities, so
-// heartbeats and renewals would wait behind all of that work. These rates keep it to about a third of the CPU time.
+// heartbeats and renewals would be delayed by that work. These limits keep the work of opening streams to about a
+// third of the CPU time.
 const (
-	streamsPerCore = 1_000 // per second
+	streamsPerCore = 1_000 // new streams per second per core
 	streamBurst    = 256
 )
 

@@ -53,7 +53,7 @@ func (q Quota) withDefaults() Quota {
 	} {
 		switch {
 		case *d.of > 0:
-		case d.of == &q.Opens: // it limits CPU time
+		case d.of == &q.Opens: // Opens limits CPU time, so it does not scale with memory
 			*d.of = d.otherwise
 		default:
 			*d.of = max(d.otherwise, min(q.Room, quota.SessionShare))
@@ -74,14 +74,14 @@ const (
 	numUsageKinds
 )
 
-// A nodeUsage is what one client has open.
+// A nodeUsage tracks one client's usage of this node's quotas.
 type nodeUsage struct {
 	open  [numUsageKinds]int
-	opens float64 // sessions that it may open now
+	opens float64 // token bucket: the number of sessions that the client may open, as of asOf
 	asOf  time.Time
 	quota *Quota
 
-	refusals    int // in this interval; see RefusalDelay
+	refusals    int // rejections in the current interval; see RefusalDelay
 	intervalEnd time.Time
 }
 
@@ -109,8 +109,8 @@ type quotaTable struct {
 	mu        sync.Mutex
 	usages    map[quota.Client]*nodeUsage
 	sweepSize int       // the table size at which idle usages are removed
-	warned    time.Time // when warn last logged
-	refused   int       // since then
+	warned    time.Time // when a warning about rejections was last logged
+	refused   int       // calls rejected since that warning
 }
 
 func newQuotaTable(limits Quota, logger *slog.Logger, refusals *telemetry.Refusals) *quotaTable {
@@ -120,10 +120,10 @@ func newQuotaTable(limits Quota, logger *slog.Logger, refusals *telemetry.Refusa
 	}
 }
 
-// minSweepSize is how many usages are kept before idle ones are removed.
+// minSweepSize is the minimum size that a quotaTable must reach before its idle entries are removed.
 const minSweepSize = 1_024
 
-// of returns the usage of a client. It requires mu.
+// of returns a client's usage, creating an entry if necessary. The caller must hold mu.
 func (q *quotaTable) of(client quota.Client) *nodeUsage {
 	if found, ok := q.usages[client]; ok {
 		return found
@@ -178,7 +178,7 @@ func (q *quotaTable) openSession(client quota.Client) bool {
 	return true
 }
 
-// refuse counts a rejection, and logs at most once per warnInterval. It requires mu.
+// refuse counts a rejection, and logs a warning at most once per warnInterval. The caller must hold mu.
 func (q *quotaTable) refuse(client quota.Client, limit telemetry.Limit) {
 	q.refusals.Add(limit, 1)
 	q.refused++
@@ -229,7 +229,8 @@ func (c *Controller) LimitCall(ctx context.Context, method string, rule MethodRu
 	return c.countCall(method, client)
 }
 
-// countCall counts a client's call until leave is called, or rejects it.
+// countCall counts a call against the client's quota until leave is called. It returns an error if the quota is
+// exhausted.
 func (c *Controller) countCall(method string, client quota.Client) (leave func(), err error) {
 	if !c.quotas.acquire(client, usageCalls, c.quotas.quota.Calls) {
 		return nil, errQuota(method, client, c.quotas.quota.Calls, "calls in progress")

@@ -16,8 +16,8 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// This file admits Redis commands (rule R12). The node that a Redis client is connected to checks its permissions
-// too, because it sends many clients' commands to the leader in one session.
+// This file admits Redis commands (rule R12). Permissions are checked not only by the leader but also by the node that
+// the Redis client is connected to, because that node sends many clients' commands to the leader in one session.
 
 // defaultUser is the user name of a Redis client that does not specify one.
 const defaultUser = "default"
@@ -33,7 +33,7 @@ func (a *Caller) Principal() string { return a.identity.Principal }
 func (c *Controller) IdentifyConnection(address string, state *tls.ConnectionState) *Caller {
 	caller := &Caller{address: address}
 	if name, err := certs.Principal(state); err == nil && c.cfg.Rights != nil {
-		caller.identity, _ = c.cfg.Rights.AuthenticateCertificate(name) // otherwise the client may still send a token
+		caller.identity, _ = c.cfg.Rights.AuthenticateCertificate(name) // on failure, the client can still send a token
 	}
 	return caller
 }
@@ -93,7 +93,7 @@ func (c *Controller) AdmitKeyOp(caller *Caller, method string, op *keyop.Op, key
 		return func() {}, nil
 	}
 	op.Client = string(client)
-	if op.Verb != keyop.Take && op.Verb != keyop.Read { // rule H1
+	if op.Verb != keyop.Take && op.Verb != keyop.Read { // releases and renewals are exempt from quotas (rule H1)
 		return func() {}, nil
 	}
 	return c.countCall(method, client)
@@ -110,15 +110,16 @@ func (c *Controller) PermitKeyOp(caller *Caller, op *keyop.Op) (*Permission, str
 	return c.missingPermission(caller, keyPermissions(keyVerb(op), op.Names))
 }
 
-// missingKeyPermission is missingPermission for locks and their keys. A rule may deny a part of a key that the name
-// of its lock leaves out (rule R1). The reason never quotes such a key, which may be large or binary.
+// missingKeyPermission is like missingPermission, but checks both the lock names and the full Redis keys. A lock name
+// can omit part of its key, and a deny rule might match that part (rule R1). The returned reason never quotes the full
+// key, which may be large or binary.
 func (c *Controller) missingKeyPermission(caller *Caller, v rights.Verb, names, keys []string) (*Permission, string) {
 	permissions := keyPermissions(v, names)
 	for i, key := range keys {
 		if key == names[i] {
 			continue
 		}
-		whole := rights.Resource{Kind: rights.Kind(core.Lock), Name: key} // resource would clip it
+		whole := rights.Resource{Kind: rights.Kind(core.Lock), Name: key} // the resource function would truncate the key
 		if ok, _ := c.cfg.Rights.Authorize(caller.Principal(), v, whole); !ok {
 			return &permissions[i], fmt.Sprintf("the rules for %s do not allow %s on the full key of %s", caller.Principal(), v, permissions[i].on)
 		}
@@ -149,8 +150,8 @@ func (c *Controller) RecordKeyOp(caller *Caller, method string, op *keyop.Op, r 
 	return nil
 }
 
-// keyVerb returns the verb that an op requires. A client that may acquire a lock can also see who holds it, so it
-// may check whether it is the holder.
+// keyVerb returns the verb that an op requires. A read that checks whether the client holds the key requires Acquire
+// rather than Read, because any client that may acquire a lock can also see who holds it.
 func keyVerb(op *keyop.Op) rights.Verb {
 	if op.Verb == keyop.Read && op.Match != keyop.MatchValue && op.Match != keyop.MatchPrefix {
 		return rights.Read

@@ -14,7 +14,8 @@ import (
 	"coordd.dev/internal/server/usage"
 )
 
-// This file implements a node's part of the cluster-wide quotas. The state machine enforces them (package quota).
+// This file implements a node's part of the cluster-wide quotas. The quotas themselves are enforced by the state
+// machine; see package quota.
 
 const (
 	// In each refusalInterval, a client's first quickRefusals rejections are sent immediately, and the rest at the end
@@ -25,14 +26,14 @@ const (
 	// maxPendingBytes limits one client's uncommitted data to half of what the log accepts.
 	maxPendingBytes = 32 << 20
 
-	commandOverhead = 64 // as the log counts it
+	commandOverhead = 64 // bytes that the log adds to each command's size
 )
 
 // SessionClient returns the client whose quota the caller's new session counts against (rule Q1).
 func (c *Controller) SessionClient(ctx context.Context) quota.Client {
 	switch caller := CallerOf(ctx); {
 	case c.cfg.MachineVersion() < core.VersionOfQuotas:
-		return quota.Nobody // an older node would fail on this field
+		return quota.Nobody // an older node could not handle a command that names the client
 	case caller != nil && caller.isNode:
 		return quota.Nodes
 	default:

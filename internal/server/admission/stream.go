@@ -18,7 +18,7 @@ type streamUsage struct {
 	client     quota.Client
 	method     string
 	counts     usageKind
-	checked    bool // the first message was checked; only the reader uses it
+	checked    bool // checkFirstMessage has run; used only by the goroutine that calls RecvMsg
 }
 
 // AdmitStream counts a stream against its client's quota until Leave is called. It rejects the stream
@@ -76,7 +76,8 @@ func (s *Stream) Leave() {
 	}
 }
 
-// checkFirstMessage enforces the quotas on new sessions. Only a stream's first message shows whether it opens one.
+// checkFirstMessage enforces the quotas on new sessions. They cannot be enforced earlier, because only the first
+// message shows whether the stream opens a new session.
 func (u *streamUsage) checkFirstMessage(m any) error {
 	if u.checked || !u.counted() {
 		return nil
@@ -120,9 +121,9 @@ type Stream struct {
 	method         string
 	permissionsFor func(req any) []Permission // applied to the first message; nil if the method needs none
 	permissions    []Permission
-	forwarding     bool // the leader serves and audits the stream
+	forwarding     bool // this node forwards the stream to the leader, which serves and audits it
 
-	mu      sync.Mutex // the reader of a forwarded stream can outlive the handler
+	mu      sync.Mutex // needed because a forwarded stream's receiving goroutine can outlive the handler
 	refunds []func()
 	left    bool
 }

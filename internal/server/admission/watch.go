@@ -9,8 +9,9 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// admitWatch returns an error if the nodes have no room for another watch. A follower checks too, because
-// it retains the buffers of a watch that nobody reads, even after the leader has changed.
+// admitWatch returns an error if the nodes have no room for another watch. Followers run this check too,
+// because a follower retains the buffers of a watch whose client has stopped reading, even after a leader
+// change.
 func (s *Stream) admitWatch(req *coordv1.WatchRequest) error {
 	c := s.controller
 	if s.forwarding {
@@ -27,7 +28,8 @@ func (s *Stream) admitWatch(req *coordv1.WatchRequest) error {
 	if req.After == nil {
 		return err
 	}
-	// Releases of coordctl up to 0.3.0 give up on a watch if LIMIT has its usual code.
+	// Change the code to UNAVAILABLE, because coordctl 0.3.0 and earlier stop resuming a watch if they
+	// receive RESOURCE_EXHAUSTED.
 	resumable := status.Convert(err).Proto()
 	resumable.Code = int32(codes.Unavailable)
 	return status.ErrorProto(resumable)

@@ -19,9 +19,9 @@ import (
 // and Ruby clients may have the same limit. If the trailers are larger, these clients report
 // INTERNAL or a stream reset instead of the error.
 const (
-	maxErrorBytes   = 6 << 10 // encoded message plus details; gRPC and proxies add other trailers
-	maxMessageBytes = 1 << 10 // encoded message, which the details repeat
-	maxPartBytes    = 512     // each of the op and the hint in an ErrorInfo
+	maxErrorBytes   = 6 << 10 // encoded message plus details; leaves room for trailers from gRPC and proxies
+	maxMessageBytes = 1 << 10 // the encoded message alone; the details contain a second copy
+	maxPartBytes    = 512     // the action in an ErrorInfo, and separately the hint
 	maxNodesBytes   = 1 << 10 // address list in an ErrorInfo
 	slotRangeBytes  = 8       // size of a typical encoded SlotRange
 )
@@ -31,8 +31,8 @@ func trailerSize(st *status.Status) int {
 	return len(url.PathEscape(st.Message())) + base64.RawStdEncoding.EncodedLen(proto.Size(st.Proto()))
 }
 
-// encodedLen returns the length of a message after percent-encoding for a trailer, in which each
-// non-ASCII or control byte takes three.
+// encodedLen returns the length of a message after percent-encoding for a trailer. The encoding expands
+// each non-ASCII or control byte to three bytes.
 func encodedLen(message string) int {
 	n := len(message)
 	for i := range len(message) {
@@ -61,9 +61,9 @@ func shortMessage(message string) string {
 	}
 }
 
-// withDetails adds as much of the details to an error as fits in the trailers. To make them fit, it
-// first shortens long strings, and then omits holders, waiters and waits in a deadlock cycle.
-// DescribeObject returns the full information.
+// withDetails attaches details to an error, shrinking them if necessary to fit in the trailers. It
+// first shortens long strings. It then omits waiters, holders, and parts of a deadlock cycle. Clients
+// can call DescribeObject for the full information.
 func withDetails(st *status.Status, details []protoadapt.MessageV1) *status.Status {
 	for texts := 256; ; texts /= 2 {
 		detailed, err := st.WithDetails(details...)

@@ -149,7 +149,7 @@ type writer struct {
 	extra   int64             // rejections that arrived while repeats was full
 
 	lastError time.Time // when the last message about lost lines was logged
-	lost      int64     // lines lost since then
+	lost      int64     // lines lost since lastError
 }
 
 // A repeat counts the duplicates of a rejection that has already been written.
@@ -200,7 +200,7 @@ func (w *writer) open() error {
 		return fmt.Errorf("open audit log: %w", err)
 	}
 	if w.file != nil {
-		_ = w.file.Close() // as in finish
+		_ = w.file.Close() // writes are unbuffered, so there is nothing to flush
 	}
 	w.out, w.file = f, f
 	return nil

@@ -1,10 +1,11 @@
 package capacity
 
-// These constants are the number of bytes charged against a memory limit for serving a client. A limit
-// reserves two bytes of memory for each byte charged, to leave room for a second copy of the state. The
-// memory used for serving is never copied, so each constant is half of the actual usage.
+// These constants are the costs of serving a client, in bytes charged against a memory limit. Each constant
+// is half of the actual usage. This is because a limit sets aside two bytes of memory for each byte
+// charged, to leave room for a second copy of the state, whereas the memory used for serving is never
+// copied.
 //
-// BenchmarkServing in test/bench measures the heap and the stacks of a node with mutual TLS.
+// BenchmarkServing in test/bench measures the actual heap and stack usage of a node with mutual TLS.
 const (
 	ConnectionCost = 16 << 10
 	TransportCost  = 4 << 10  // in addition to ConnectionCost, for a gRPC connection

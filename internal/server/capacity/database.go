@@ -39,7 +39,8 @@ func (g *Guard) ReserveHistory(r *Reservation, d machine.Demand) {
 	g.pendingHistory.Add(d.Bytes)
 }
 
-// databaseRoom returns the space that is left in etcd's database, and the reserve beyond it.
+// databaseRoom returns the space that is left in etcd's database, and the size of the reserve that is
+// available in addition.
 func (g *Guard) databaseRoom() (room, reserve int64) {
 	const unlimited = 1 << 60
 	pending := g.pendingPayloads.Load() + g.pendingHistory.Load() // read first, so that a concurrently applied op is not missed

@@ -30,7 +30,7 @@ type Guard struct {
 
 	mu         sync.Mutex
 	clients    Load                  // cost of this node's connections, streams and waiting calls
-	byClient   map[quota.Client]Load // per-client breakdown of clients, where the client is known; has no zero entries
+	byClient   map[quota.Client]Load // the clients field broken down by client, where known; has no zero entries
 	overdrafts map[overdraftKey]overdraft
 
 	expected      Load // cost of the previous leader's clients; see handover.go
@@ -157,7 +157,9 @@ func (g *Guard) Exhausted(r *Request) (exhausted Resource) {
 			break
 		}
 	}
-	g.credit[r.Class].Store(min(maxCredit, credit/4)) // two classes share the pool, and an op can use more than its demand
+	// Give Fits only a quarter of the room, because two classes share the pool and an op can use more than
+	// its demand.
+	g.credit[r.Class].Store(min(maxCredit, credit/4))
 	return exhausted
 }
 

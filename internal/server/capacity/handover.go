@@ -6,7 +6,8 @@ import "time"
 // are never rejected, so the leader must reserve room for them instead of giving it to a backlog or to
 // new clients.
 
-// handoverTime is how long that room stays reserved. A large fleet takes up to 20 s to move.
+// handoverTime is how long a new leader reserves room for reconnecting clients. A large fleet takes up
+// to 20 s to reconnect.
 const handoverTime = 30 * time.Second
 
 // BeginTerm tells the guard that this node has become the leader.

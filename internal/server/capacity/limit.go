@@ -10,7 +10,8 @@ import (
 // A Resource is something that a node can run out of. Nodes exchange these names.
 type Resource string
 
-// Memory limits the heap usage of the state. Any other resource limits its encoded size.
+// The resources that limit the size of the state. For Memory, the limit applies to the state's heap usage.
+// For the others, it applies to the state's encoded size.
 const (
 	Memory Resource = "memory"
 	Disk   Resource = "disk"
@@ -98,8 +99,8 @@ func Enforced(voters []Voter) []Limit {
 	}
 	slices.SortFunc(disks, compareLimits)
 	quorum := disks[min(max(spare, 0), len(disks)):]
-	// If the smallest disk is only slightly smaller, it needs no separate warning: the warning about the
-	// quorum's disks appears before it fills up.
+	// Warn separately about the smallest disk only if it is much smaller than the quorum's disks.
+	// Otherwise, the warning about the quorum's disks appears before the smallest disk fills up.
 	if len(disks) > 0 && (len(quorum) == 0 || disks[0].Bytes < quorum[0].Bytes*4/5) {
 		smallest := disks[0]
 		smallest.Resource, smallest.Assumed = SmallestDisk, true

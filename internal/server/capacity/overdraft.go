@@ -1,18 +1,20 @@
 package capacity
 
-// A client that holds a job may store a little more on a full cluster, so that it can finish the job.
-// The guard cannot tell which job a write belongs to: Python, TypeScript and scripts use another session
-// for it, and producers often share a principal with their workers. The guard therefore limits the
-// overdraft for the whole cluster rather than per job.
+// When the cluster is full, a client that holds a job may still store a little more data, so that it can
+// finish the job. This allowance is called the overdraft. The guard cannot tell which job a write belongs
+// to: Python clients, TypeScript clients and scripts write through a different session, and producers often
+// share a principal with their workers. The guard therefore limits the overdraft for the whole cluster
+// rather than per job.
 //
-// The overdraft is measured from the lowest size that the payloads have had since the cluster became
-// full, so every acknowledged job makes room for further results. This baseline can be far above the
-// limit, so a cluster can drain even after a restart with less memory, or after other files have taken
-// its disk space. A new leader starts from the current size, because it does not know what was admitted
-// before.
+// The overdraft is measured from a baseline, which is the smallest total size of the payloads since the
+// cluster became full. Every acknowledged job therefore makes room for more results. The baseline can be
+// far above the limit, so a cluster can drain its jobs even after a restart with less memory, or after
+// other files have taken its disk space. A new leader uses the current size as its baseline, because it
+// does not know what earlier leaders admitted.
 
-// An overdraftKey identifies an overdraft. Writes that add to a backlog probably come from a producer.
-// They have a separate and smaller overdraft, so that they leave room for results.
+// An overdraftKey identifies an overdraft. Each resource has two. Sends to a channel that already has a
+// backlog probably come from a producer, so they use a separate, smaller overdraft. That leaves the other
+// one for workers' results.
 type overdraftKey struct {
 	resource  Resource
 	toBacklog bool
@@ -23,7 +25,7 @@ type overdraft struct {
 	lent     int64 // total demand admitted since the payloads were at the baseline
 }
 
-// admitsPayload implements admits for class Payloads.
+// admitsPayload handles requests of class Payloads for [Guard.admits].
 func (g *Guard) admitsPayload(l *Limit, r *Request, load Load) bool {
 	room := l.room(Payloads, load, 0)
 	usesReserve := room < 0 && l.room(Payloads, load, l.Reserve/2) >= 0 &&
@@ -52,16 +54,18 @@ func (g *Guard) admitsPayload(l *Limit, r *Request, load Load) bool {
 	}
 }
 
-// overdraw reports whether a demand fits in the overdraft, and if so, records it. size is the payloads'
-// total size and room is the space left; both already account for the demand. The last argument is the
-// overdraft's limit. The caller must hold mu.
+// overdraw reports whether a demand fits in an overdraft, and if so, records it. The size argument is the
+// total size of the payloads, and room is the space left; both already account for the demand. The limit
+// argument is the maximum size of the overdraft. The caller must hold mu.
 func (g *Guard) overdraw(key overdraftKey, size, demand, room, limit int64) bool {
 	o, before := g.overdrafts[key], size-demand
-	// An op uses at most twice its demand. Any further growth, such as stored results, is not an overdraft.
+	// An op uses at most twice its demand. Any growth beyond that has another cause, such as stored
+	// results, so it raises the baseline instead of counting against the overdraft.
 	if o.baseline = max(o.baseline, before-2*o.lent); o.baseline >= before {
 		o = overdraft{baseline: before}
 	}
-	fits := min(size-o.baseline, -room)+2*demand <= limit // large writes leave room for smaller ones
+	// Require extra room in proportion to the demand, so that large writes leave room for smaller ones.
+	fits := min(size-o.baseline, -room)+2*demand <= limit
 	if fits {
 		o.lent += demand
 	}

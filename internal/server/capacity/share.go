@@ -36,9 +36,9 @@ func (l *Limit) share(c Class) int64 {
 
 // loadOf returns the load that a state and a node's clients place on the limit.
 //
-// Client costs above a class's share count double. The pool is sized for a second copy of the state
-// that exists for only seconds, whereas clients hold their memory, fragment the heap and produce
-// garbage continuously.
+// If the cost of clients exceeds a class's share, the excess is counted twice. This is because the pool
+// is sized for a second copy of the state that exists for only a few seconds, whereas clients
+// continuously hold their memory, fragment the heap and produce garbage.
 func (l *Limit) loadOf(s machine.Size, clients Load) Load {
 	load := Load{Payloads: l.Resource.of(s.Payloads), Coordination: l.Resource.of(s.Coordination)}
 	if l.Resource == Memory {
@@ -52,8 +52,8 @@ func (l *Limit) loadOf(s machine.Size, clients Load) Load {
 // little returns the threshold below which a client's or a channel's usage is considered small.
 func (l *Limit) little() int64 { return l.Reserve / 8 }
 
-// room returns how much more a class can use if it may take the given part of the reserve. The result
-// is negative if the class uses too much.
+// room returns how many more bytes a class can use, assuming that it may also use the given number of
+// bytes from the reserve. The result is negative if the class already uses too much.
 func (l *Limit) room(c Class, load Load, reserve int64) int64 {
 	pool, lent := l.Bytes-l.share(Payloads), int64(0)
 	for other := Payloads; other < endClass; other++ {

@@ -25,9 +25,10 @@ type outcome struct {
 	index uint64 // log index of the entry that changed keys; 0 if none did
 }
 
-// await returns the call's outcome. Once the sending context is done, the op is no longer sent or resent. If it
-// has already been sent, await waits up to outcomeLimit longer. await returns immediately if ctx is cancelled,
-// but the call still receives its final event later. Cancelling ctx must also cancel sending.
+// await returns the call's outcome. Once the "sending" context is done, the op is no longer sent or resent. If
+// the op has already been sent by then, await waits up to outcomeLimit longer. If ctx is cancelled, await
+// returns immediately, but the call still receives its final event later. Cancelling ctx must also cancel the
+// "sending" context.
 func (c *call) await(ctx, sending context.Context) (outcome, error) {
 	select {
 	case <-c.done:

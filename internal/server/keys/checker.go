@@ -13,7 +13,8 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// maxRefusalBytes limits the total size of the rejections in one response. The remaining ops go through the log.
+// maxRefusalBytes limits the total size of the rejections in one response. Once the limit is reached, the
+// remaining ops are not rejected here, but go through the log.
 const maxRefusalBytes = 1 << 20
 
 // A Check is the leader's decision about an op.
@@ -67,8 +68,8 @@ func EncodeChecks(checks []Check) *coordv1.CheckKeysResponse {
 	return out
 }
 
-// check checks ops against this node's state. If it rejects any of them, it confirms that this node was still
-// the leader when it read the state.
+// check predicts the result of each op from this node's state. If any op is rejected, check also confirms that
+// this node was still the leader when it read the state.
 func (c *Checker) check(ctx context.Context, ops ...*keyop.Op) ([]Check, error) {
 	const action = "check keys"
 	term := c.leader.ServingTerm()

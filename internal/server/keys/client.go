@@ -39,7 +39,7 @@ type Client struct {
 	service *Service
 	address string
 	caller  atomic.Pointer[admission.Caller]
-	link    *link  // its principal's link; nil until first use
+	link    *link  // the link for the client's principal; nil until first use
 	who     string // encoded description of the client
 }
 
@@ -156,13 +156,13 @@ func (c *Client) Do(ctx context.Context, command string, op keyop.Op, answer fun
 	return finish(o)
 }
 
-// take implements Do for an acquisition. It rolls the acquisition back unless finish succeeds.
+// take executes an acquisition for [Client.Do]. It rolls the acquisition back unless the finish callback succeeds.
 func (c *Client) take(ctx context.Context, op *keyop.Op, finish func(outcome) error) error {
 	s := c.service
 	op.Queue = s.cfg.Queue && len(op.Names) == 1
 	if s.cfg.UniqueValues && op.Match == keyop.MatchNothing {
-		// The original request may arrive after its retry. It must not shorten a TTL that the client has extended in the
-		// meantime.
+		// Use IfLonger, because the original request may arrive after its retry. The late request must not shorten a
+		// TTL that the client has extended in the meantime.
 		op.Match, op.Compare, op.If = keyop.MatchValue, op.Value, keyop.IfLonger
 	}
 	sending, cancel := context.WithTimeout(ctx, sendLimit)
@@ -222,7 +222,7 @@ func errInvalid() error {
 		keyop.MaxKeys, keyop.MaxValue, keyop.MaxTTL/(24*time.Hour))
 }
 
-// warnOfRedlock logs a warning if a take seems to come from a Redlock client that is configured with several
+// warnOfRedlock logs a warning if an acquisition seems to come from a Redlock client that is configured with several
 // nodes' addresses (rule R15).
 func (s *Service) warnOfRedlock(address string, op *keyop.Op, keys []keyop.Key) {
 	if keys[0].Twin == "" || len(op.Value) < minRandomValue {

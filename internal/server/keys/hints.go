@@ -32,9 +32,9 @@ type hint struct {
 	value      uint64 // if held, the hash of the key's value
 }
 
-// guess reports whether an op on a single key is likely to succeed. applied is the replica's index, and replicaAllows
-// makes the prediction from the replica alone. Once guess has returned true for a lock, it returns false for that
-// lock until noteChange is called or the next entry is applied.
+// guess reports whether an op on a single key is likely to succeed. The applied argument is the replica's log index,
+// and the replicaAllows callback makes the prediction from the replica alone. Once guess has returned true for a lock,
+// it returns false for that lock until noteChange is called or the next entry is applied.
 func (h *hints) guess(op *keyop.Op, applied uint64, replicaAllows func() bool) bool {
 	name := op.Names[0]
 	h.mu.Lock()

@@ -28,7 +28,7 @@ type link struct {
 	window    chan struct{} // semaphore with one token per outstanding op
 
 	mu       sync.Mutex
-	session  *session      // nil before the first op; may have retired
+	session  *session      // nil before the first op; might be retired (see session.retired)
 	waiting  []*checkEntry // ops for the next batch
 	checking bool          // a goroutine is sending batches
 }
@@ -48,8 +48,8 @@ func (l *link) context(address string) context.Context {
 	return admission.WithNodeCaller(l.service.ctx, l.principal, address, l.service.cfg.NodeID)
 }
 
-// check asks the leader whether it rejects op, unless a rejection is unlikely (rule R7). It retries until ctx is
-// cancelled.
+// check asks the leader whether it would reject op. It skips the request if a rejection is unlikely (rule R7). Failed
+// requests are retried until ctx is cancelled.
 func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
 	s := l.service
 	if err := s.checkUsable(ctx, op); err != nil || op.Verb == keyop.Read || l.maySkipCheck(op) {
@@ -71,9 +71,10 @@ func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
 	}
 }
 
-// maySkipCheck reports whether this node is a follower that expects op to succeed. The node must also be in
-// contact with the leader: a check that times out has no effect, whereas an op that times out has an unknown
-// outcome. If op.Queue is set, the leader must see every attempt (rule R9).
+// maySkipCheck reports whether op can be submitted without asking the leader to check it first. This node must be a
+// follower that expects op to succeed. It must also be in contact with the leader, because a check that times out has
+// no effect, whereas an op that times out has an unknown outcome. The check is never skipped if op.Queue is set,
+// because the leader must then see every attempt (rule R9).
 func (l *link) maySkipCheck(op *keyop.Op) bool {
 	s := l.service
 	if now, _ := s.cfg.Log.Leadership(); now.Leading || now.LeaderID == "" || s.unreached.Load() || op.Queue || len(op.Names) > 1 {
@@ -189,8 +190,8 @@ func (l *link) send(ctx context.Context, address string, op *keyop.Op) (*call, e
 	return c, nil
 }
 
-// undo waits for a take's outcome and releases the keys that the take created. It returns once they are
-// released, or when the service closes.
+// undo waits for the outcome of an acquisition, and then releases the keys that it created. undo returns once the keys
+// are released, or when the service closes.
 func (l *link) undo(take *call) {
 	<-take.done
 	o, err := take.outcome()

@@ -16,21 +16,22 @@ const (
 	// sweepInterval is how often the leader looks for places whose clients have stopped polling.
 	sweepInterval = keyop.PlaceTTL / 10
 
-	// maxRefusals limits the number of rejected takes per second that the leader remembers. Clients beyond the
-	// limit join their queues later.
+	// maxRefusals limits the number of rejected acquisitions per second that the leader remembers. If the
+	// limit is exceeded, some polling clients take longer to get a place in the lock's queue.
 	maxRefusals = 100_000
 )
 
-// tries is the leader's record of polling clients (rule R9). It is not replicated, so an attempt creates no
-// log entry. Losing the record can never cause a lock to be granted to two clients.
+// A tries value is the leader's record of the attempts that polling clients have made (rule R9). The record is
+// not replicated, so an attempt creates no log entry. Losing the record can never cause a lock to be granted
+// to two clients.
 type tries struct {
 	seed maphash.Seed
 
 	mu     sync.Mutex
 	places map[core.SessionID]time.Time // time of each place's last attempt
 
-	// These maps hold the time of the last rejection of each take that has no place, keyed by the hash of its
-	// takeID. They are rotated every PlaceTTL.
+	// These maps track clients that are not queued yet. They map the hash of a takeID to the time of its last
+	// rejection, and are rotated every PlaceTTL.
 	recent, older map[uint64]time.Time
 	recentSince   time.Time
 }
@@ -39,8 +40,8 @@ func newTries() tries {
 	return tries{seed: maphash.MakeSeed(), places: make(map[core.SessionID]time.Time)}
 }
 
-// noteRefusal records that a take was rejected, and reports whether an identical take was rejected within
-// the last PlaceTTL.
+// noteRefusal records that an acquisition was rejected, and reports whether an identical one was rejected
+// within the last PlaceTTL.
 func (t *tries) noteRefusal(op *keyop.Op, now time.Time) bool {
 	id := maphash.Comparable(t.seed, idOf(op))
 	t.mu.Lock()
@@ -65,9 +66,9 @@ func (t *tries) notePlace(place core.SessionID, now time.Time) {
 	t.places[place] = now
 }
 
-// silent returns the places whose last attempt was at least PlaceTTL ago, up to the number that one entry
-// may end. Afterwards, t tracks only the places in the argument that were not returned. A place that t has
-// not seen before is treated as if its client had just retried.
+// silent returns those of the given places whose last attempt was at least PlaceTTL ago. It returns at most
+// machine.MaxEndsPerEntry places. A place that t has not seen before is treated as if its client had just
+// retried. Afterwards, t forgets the returned places, and any places that are not in the argument.
 func (t *tries) silent(places []core.SessionID, now time.Time) (silent []core.SessionID) {
 	remaining := make(map[core.SessionID]time.Time, len(places))
 	t.mu.Lock()

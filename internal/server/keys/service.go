@@ -19,8 +19,8 @@ import (
 const (
 	sendLimit    = 2 * time.Second       // how long the node tries to send an op (rule R5)
 	outcomeLimit = 3 * time.Second       // additional wait for the outcome of an op that was sent
-	retryPause   = 20 * time.Millisecond // backoff after a failed call to the leader; cut short by a leader change
-	closeLimit   = time.Second           // time allowed for undoing takes and closing sessions at shutdown
+	retryPause   = 20 * time.Millisecond // backoff after a failed call to the leader; a leader change ends it early
+	closeLimit   = time.Second           // time to roll back acquisitions and close sessions at shutdown
 	warnInterval = 10 * time.Minute      // minimum time between warnings about Redlock clients
 )
 

@@ -28,7 +28,7 @@ const (
 // that each op takes effect only once.
 type session struct {
 	link     *link
-	opener   string // the address of the client whose op opened it, for the audit log
+	opener   string // address of the client whose op opened the session, for the audit log
 	began    time.Time
 	instance uint64
 
@@ -70,8 +70,8 @@ func (s *session) start(class clientsession.Class, op []byte) *call {
 	return c
 }
 
-// withdraw prevents a call from being sent or resent. If the call has had no effect, its final event has
-// the status Ended.
+// withdraw prevents a call from being sent or resent. If the call has had no effect, its final event has the
+// status clientsession.Ended.
 func (s *session) withdraw(c *call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,8 +19,8 @@ const maxFrameOps = 48
 // errStale ends a stream whose session was lost before the Attach response arrived.
 var errStale = errors.New("the stream has no session")
 
-// A stream implements Stream. Its methods are called directly by the goroutines of the leader's stream handler,
-// or of the forwarder, so an op does not have to pass through a goroutine in this package.
+// A stream implements Stream. The leader's stream handler or the forwarder calls its methods directly, so that
+// an op does not have to pass through a goroutine in this package.
 type stream struct {
 	owner      *session
 	attach     clientsession.Attach
@@ -29,7 +29,7 @@ type stream struct {
 	unanswered *time.Timer   // cancels the stream if the Attach response does not arrive in time
 	wake       chan struct{} // signaled when there may be a frame to send
 
-	attachSent bool   // only Recv uses it
+	attachSent bool   // Recv has returned the Attach frame; used only by Recv
 	session    uint64 // 0 until the Attach response arrives; guarded by owner.mu
 }
 
@@ -68,7 +68,7 @@ func (st *stream) nextFrame() (clientsession.Frame, bool) {
 	s := st.owner
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if st.ctx.Err() != nil { // the frames may belong to the next stream
+	if st.ctx.Err() != nil { // this stream has ended, so leave any frames for the next one
 		return clientsession.Frame{}, false
 	}
 	return s.state.NextFrame(maxFrameOps)

@@ -9,20 +9,21 @@ import (
 	"coordd.dev/internal/core/keyop"
 )
 
-// pendingTakes tracks the takes that may have created keys but have been neither replied to nor rolled back
-// (rule R6). The zero value is ready to use.
+// pendingTakes tracks unsettled acquisitions, which may have created keys. An acquisition is settled once the
+// client has been sent the reply, or once the acquisition has been rolled back (rule R6). The zero value is
+// ready to use.
 type pendingTakes struct {
 	mu    sync.Mutex
-	takes map[takeID][]chan struct{} // each is closed when its take is settled
+	takes map[takeID][]chan struct{} // each channel is closed when its acquisition is settled
 }
 
-// A takeID identifies a take and its retries. Competing clients that use the same constant value also get the
-// same takeID.
+// A takeID identifies an acquisition and its retries. Competing clients that use the same constant value also
+// get the same takeID.
 type takeID struct{ owner, name, value string }
 
 func idOf(op *keyop.Op) takeID { return takeID{op.Owner, op.Names[0], op.Value} }
 
-// add marks a take as pending until settle is called.
+// add marks an acquisition as pending until settle is called.
 func (p *pendingTakes) add(op *keyop.Op) (settle func()) {
 	id, settled := idOf(op), make(chan struct{})
 	p.mu.Lock()
@@ -41,8 +42,9 @@ func (p *pendingTakes) add(op *keyop.Op) (settle func()) {
 	}
 }
 
-// awaitEqual waits for the pending takes that op may be a retry of, or until ctx is cancelled. It waits even
-// for takes whose connection seems alive, because the node may not have noticed a disconnect yet.
+// awaitEqual waits until the pending acquisitions with the same takeID as op are settled, because op may be a
+// retry of one of them. It waits even if their connections seem alive, because the node may not have noticed
+// a disconnect yet. It returns early if ctx is cancelled.
 func (p *pendingTakes) awaitEqual(ctx context.Context, op *keyop.Op) {
 	p.mu.Lock()
 	earlier := slices.Clone(p.takes[idOf(op)])
@@ -50,7 +52,7 @@ func (p *pendingTakes) awaitEqual(ctx context.Context, op *keyop.Op) {
 	awaitClosed(ctx, earlier)
 }
 
-// awaitAll waits for all currently pending takes, or until ctx is cancelled.
+// awaitAll waits until all currently pending acquisitions are settled, or until ctx is cancelled.
 func (p *pendingTakes) awaitAll(ctx context.Context) {
 	p.mu.Lock()
 	all := slices.Concat(slices.Collect(maps.Values(p.takes))...)

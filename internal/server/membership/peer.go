@@ -39,7 +39,7 @@ type Contact struct {
 // askTimeout limits how long the reconciler waits for a node's response.
 const askTimeout = 2 * time.Second
 
-// A reply is the response from a member's address. It might come from a different node than that member.
+// A reply is the result of querying a member's address. The node that responds is not necessarily that member.
 type reply struct {
 	peer Peer
 	err  error
@@ -74,8 +74,8 @@ func (r *Reconciler) responds(replies map[string]reply, id string) bool {
 	return id == r.cfg.NodeID || asked && v.err == nil && v.peer.NodeID == id && v.peer.ClusterID == r.cfg.ClusterID
 }
 
-// countVoters returns the number of voters that responded and the total number of voters. Both counts exclude
-// the member whose id is without.
+// countVoters returns the number of voters that responded and the total number of voters. Both counts exclude the
+// member identified by the "without" argument.
 func (r *Reconciler) countVoters(replies map[string]reply, members []raftstore.Member, without string) (reachable, voters int) {
 	for _, m := range members {
 		if !m.Voter || m.ID == without {
@@ -95,8 +95,9 @@ func (r *Reconciler) AskVoters(ctx context.Context, members []raftstore.Member, 
 	return r.countVoters(r.askAll(ctx, members), members, without)
 }
 
-// replaces reports whether p, which responded at m's address, is m's replacement. If m discarded its data
-// before it became a voter, p.Replaces still holds the id of m's predecessor.
+// replaces reports whether p, which responded at m's address, is m's replacement. Normally, p.Replaces is m's id.
+// However, if m discarded its data before it became a voter, p.Replaces still holds the id of m's predecessor. For
+// a non-voter, any id is therefore accepted.
 func (p *Peer) replaces(m raftstore.Member) bool {
 	return p.Replaces == m.ID || p.Replaces != "" && !m.Voter
 }

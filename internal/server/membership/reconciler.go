@@ -24,8 +24,8 @@ const (
 	// been applied.
 	compareInterval = 10 * time.Second
 
-	// askInterval is slightly longer than it takes an idle follower to learn that the last entry is
-	// committed.
+	// askInterval is how often awaitApplied polls the members. It is slightly longer than an idle follower
+	// takes to learn that the last entry is committed.
 	askInterval = 100 * time.Millisecond
 )
 
@@ -130,7 +130,8 @@ func (t *leaderTerm) reconcile(ctx context.Context) (settled bool) {
 	t.applied = applied
 	t.unreachable.Store(unreachable)
 	upgrading := t.upgrade(ctx, members, replies)
-	t.proposeWallTime(ctx) // the upgrade may have made this possible
+	// Try again, because the upgrade may have enabled the WallTime command.
+	t.proposeWallTime(ctx)
 	if time.Since(t.compared) >= compareInterval {
 		t.compared = time.Now()
 		t.compareStates(ctx, members)
@@ -144,7 +145,9 @@ func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, me
 	v := replies[m.ID]
 	switch {
 	case m.ID == t.cfg.NodeID && len(members) == 1:
-		return nil // leave the configuration unchanged, as proof that the node has always been alone
+		// Do not update a single node's address. The unchanged configuration proves that the cluster has
+		// never had another member.
+		return nil
 	case m.ID == t.cfg.NodeID:
 		return t.updateAddress(ctx, m, members)
 	case t.responds(replies, m.ID):
@@ -251,8 +254,8 @@ func (t *leaderTerm) compareStates(ctx context.Context, members []raftstore.Memb
 	}
 }
 
-// awaitApplied polls the members until all that respond have applied the entry at index, or until
-// askTimeout has passed. A member that is still behind then is left for the next comparison.
+// awaitApplied polls the members until all reachable ones have applied the entry at index, or until
+// askTimeout has passed. A member that has not caught up by then is left out of this comparison.
 func (t *leaderTerm) awaitApplied(ctx context.Context, index uint64, members []raftstore.Member) map[string]reply {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout+t.cfg.SetupAllowance())
 	defer cancel()

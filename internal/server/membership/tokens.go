@@ -6,7 +6,8 @@ import (
 	"coordd.dev/internal/server/replica"
 )
 
-// maxTokenLead tolerates ordinary clock skew between this node and the one that set the token floor.
+// maxTokenLead is how far the fencing tokens may be ahead of the clock without causing a warning. It
+// allows for ordinary clock skew between this node and the one that set the token floor.
 const maxTokenLead = time.Minute
 
 // checkTokens logs one warning when it finds the fencing tokens ahead of the clock (rule C1). A check at

@@ -14,8 +14,8 @@ import (
 
 // memberVersions summarizes the state machine versions that the members support.
 type memberVersions struct {
-	common, latest uint64 // highest version supported by all responding members, and by any of them
-	oldest         string // a member that supports nothing newer than common
+	common, latest uint64 // highest version that all responding members support, and that any supports
+	oldest         string // a member whose highest version is the common one
 	silent         string // a member that did not respond, or ""
 	manual         bool   // some member is configured for manual upgrades
 }
@@ -37,8 +37,9 @@ func (r *Reconciler) versionsOf(members []raftstore.Member, replies map[string]r
 	return v
 }
 
-// useInitialVersion switches a new cluster to the version that its members reported when they formed it, even if
-// some of them have failed since. A leader has applied the whole log, so an established cluster never looks new.
+// useInitialVersion upgrades a new cluster to the version that its members reported when they formed the
+// cluster, even if some of them have failed since. It cannot mistake an established cluster for a new one,
+// because a leader has applied the whole log.
 func (t *leaderTerm) useInitialVersion(ctx context.Context) {
 	now, initial := t.cfg.Replica.State().Version, min(t.cfg.InitialVersion(), machine.Version)
 	if now == core.FirstVersion && initial > now {
@@ -47,7 +48,7 @@ func (t *leaderTerm) useInitialVersion(ctx context.Context) {
 }
 
 // upgrade switches the cluster to the newest state machine version that all members support (rule H2), unless a
-// member is configured for manual upgrades. It reports whether a later check might still have to switch.
+// member is configured for manual upgrades. It reports whether an automatic upgrade is still pending.
 func (t *leaderTerm) upgrade(ctx context.Context, members []raftstore.Member, replies map[string]reply) (expected bool) {
 	now, v := t.cfg.Replica.State().Version, t.versionsOf(members, replies)
 	possible := v.silent == "" && v.common > now

@@ -25,12 +25,12 @@ const (
 	refreshInterval = 5 * time.Minute
 	fetchTimeout    = 30 * time.Second
 
-	// minFetchInterval is the minimum time between fetches that tokens trigger. It is also the refresh
-	// interval after a failure and for local files.
+	// minFetchInterval is the minimum time between two fetches that are triggered by incoming tokens. It is also
+	// the refresh interval after a failed fetch, and for keys in local files.
 	minFetchInterval = 10 * time.Second
 
-	// maxFetchWait is how long after the start of a fetch callers stop waiting for it, so that an
-	// unresponsive issuer does not make the node look unresponsive.
+	// maxFetchWait limits how long callers wait for a fetch, measured from the start of the fetch. It keeps an
+	// unresponsive issuer from making the node look unresponsive.
 	maxFetchWait = 2 * time.Second
 )
 
@@ -52,7 +52,7 @@ type Keyring struct {
 	running    sync.WaitGroup
 
 	mu     sync.Mutex
-	caches map[Source]*keyCache // replaced, never modified
+	caches map[Source]*keyCache // copy-on-write: the map is replaced, never modified
 	closed bool
 }
 
@@ -76,14 +76,16 @@ func (k *Keyring) Trust(issuers []Issuer) *Verifier {
 	for source, c := range k.caches {
 		if caches[source] == nil {
 			c.stop()
-			_ = os.Remove(c.path) // the keys might be compromised; there might be no file
+			// Delete the stored keys, because they might be compromised. Ignore errors, because the file might
+			// not exist.
+			_ = os.Remove(c.path)
 		}
 	}
 	k.caches = caches
 	return v
 }
 
-// start requires k.mu.
+// start creates the cache for an issuer's keys, and starts fetching them. The caller must hold k.mu.
 func (k *Keyring) start(issuer Issuer) *keyCache {
 	s := issuer.Source
 	ctx, stop := context.WithCancel(context.Background())
@@ -135,18 +137,18 @@ func (k *Keyring) Close() {
 type keyCache struct {
 	keyring *Keyring
 	source  Source
-	path    string // of the stored keys, or ""
+	path    string // file in which the keys are stored, or ""
 	logger  *slog.Logger
 	stop    context.CancelFunc
 	wake    chan struct{}          // receives a value for each pending fetch
 	keys    atomic.Pointer[keySet] // never nil
 
-	fetchedOnce bool // since the node started; owned by run
+	fetchedOnce bool // a fetch has succeeded since the node started; used only by the run goroutine
 
 	mu        sync.Mutex
 	pending   *fetch    // nil between fetches
 	triggered time.Time // when a token last triggered a fetch
-	err       error     // of the last fetch
+	err       error     // error from the last fetch
 }
 
 type fetch struct {
@@ -174,7 +176,8 @@ func (c *keyCache) trigger() *fetch {
 	return c.pending
 }
 
-// begin schedules a fetch. There must be no pending fetch, so it never blocks. It requires c.mu once c is shared.
+// begin schedules a fetch. It must not be called while a fetch is pending, which ensures that it never blocks.
+// The caller must hold c.mu if other goroutines can access c.
 func (c *keyCache) begin() {
 	c.pending = &fetch{time.Now(), make(chan struct{})}
 	c.wake <- struct{}{}
@@ -192,7 +195,9 @@ func (c *keyCache) run(ctx context.Context) {
 			if c.pending == nil {
 				c.begin()
 			}
-			if c.err != nil { // retries do count, to spare an issuer that is struggling
+			// Unlike periodic refreshes, retries count against the rate limit, to reduce the load on a failing
+			// issuer.
+			if c.err != nil {
 				c.triggered = time.Now()
 			}
 			c.mu.Unlock()

@@ -16,8 +16,8 @@ const (
 	minRSABits = 2048 // RFC 7518, section 3.3
 	maxKeys    = 256  // per issuer; a token without a key ID is checked against all of them
 
-	// issuerOverlap is how long after an issuer change tokens may still be signed with the previous issuer,
-	// because a cluster's API servers are reconfigured one at a time.
+	// issuerOverlap is how long after a change of issuer new tokens may still name the previous issuer. The
+	// overlap is needed because a Kubernetes cluster's API servers are reconfigured one at a time.
 	issuerOverlap = time.Hour
 
 	maxPreviousIssuers = 4
@@ -43,7 +43,7 @@ type previousIssuer struct {
 // A skippedKey is a published key that cannot be used to verify tokens.
 type skippedKey struct {
 	id       string // can be empty
-	position int    // in the published set, starting at 1
+	position int    // position in the published key set, starting at 1
 	reason   string
 	otherUse bool // the key is not meant for signing tokens, so skipping it is harmless
 }
@@ -55,7 +55,8 @@ func (k skippedKey) String() string {
 	return fmt.Sprintf("key %.64q: %s", k.id, k.reason)
 }
 
-// inherit records the issuers of the set that s replaces. It must be called before s is shared.
+// inherit copies the current and previous issuers of the old set into s.Previous. It must be called before
+// other goroutines can access s.
 func (s *keySet) inherit(old *keySet) {
 	previous := slices.Clone(old.Previous)
 	if old.Issuer != "" {

@@ -131,7 +131,7 @@ func (s Source) askAPIServer(ctx context.Context, transport *http.Transport) (*k
 	if host == "" || port == "" {
 		return nil, errors.New("KUBERNETES_SERVICE_HOST or KUBERNETES_SERVICE_PORT is not set; outside a pod, configure the issuer with url")
 	}
-	token, err := os.ReadFile(filepath.Join(s.ServiceAccount, "token")) // the kubelet rotates it
+	token, err := os.ReadFile(filepath.Join(s.ServiceAccount, "token")) // reread each time, because the kubelet rotates it
 	if err != nil {
 		return nil, fmt.Errorf("%w; set automountServiceAccountToken to true for this pod", err)
 	}
@@ -153,7 +153,7 @@ func (s Source) askAPIServer(ctx context.Context, transport *http.Transport) (*k
 // A client fetches documents over HTTPS.
 type client struct {
 	http  http.Client
-	token string // optional
+	token string // bearer token; optional
 }
 
 func newClient(transport *http.Transport, caFile, token string) (*client, error) {

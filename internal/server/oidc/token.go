@@ -43,7 +43,7 @@ type Token struct {
 	otherTypes map[string]string // the types of the remaining claims, such as "a list"
 	registered jwt.Claims
 	keyID      string
-	key        crypto.PublicKey // verified the signature
+	key        crypto.PublicKey // the key that verified the signature
 }
 
 // Reject returns an [Error] about t.

@@ -126,8 +126,8 @@ func (v *Verifier) IssuerOf(t *Token) (*Issuer, error) {
 	return issuer, nil
 }
 
-// A stage says how close an issuer came to accepting a token. If all issuers reject a token, the error from
-// the latest stage is the most relevant.
+// A stage measures how close an issuer came to accepting a token. If all issuers reject a token, the error
+// from the one that reached the highest stage is the most relevant.
 type stage int
 
 const (
@@ -141,8 +141,9 @@ const (
 	accepted
 )
 
-// find returns the only issuer that accepts t. If there is none, it also returns the caches in which a fetch
-// could make t valid. Keys that were fetched since the received time are known to be newer than the token.
+// find returns the issuer that accepts t, which must be unique. If no issuer accepts t, find returns the
+// caches whose keys are worth refetching, because new keys could make t valid. The received argument is when
+// t arrived; keys fetched since then are known to be newer than t.
 func (v *Verifier) find(t *Token, received time.Time, verifies func(crypto.PublicKey) bool) (found *Issuer, stale []*keyCache, err error) {
 	latest, err := wrongIssuer, errUnlistedIssuer
 	for n := range v.issuers {
@@ -208,7 +209,8 @@ func (i *trustedIssuer) check(t *Token, received time.Time, verifies func(crypto
 
 // checkCurrent returns ErrUnavailable unless the set was fetched after t was signed (invariant 5).
 func (i *trustedIssuer) checkCurrent(set *keySet, t *Token, received time.Time) error {
-	// The "iat" claim is rounded down to a second. It is unverified, but it only selects the error.
+	// Add a second, because the "iat" claim is rounded down. The claim has not been verified, but that is
+	// safe, because it only determines which error is returned.
 	issued := t.registered.IssuedAt
 	fetchedAfterSigning := issued != nil && set.Fetched.After(issued.Time().Add(i.ClockSkew+time.Second))
 	switch {

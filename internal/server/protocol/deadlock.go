@@ -36,8 +36,8 @@ func checkLineage(action string, holds []*coordv1.NamedHold) error {
 	return nil
 }
 
-// explainDeadlock describes each waiter in the cycle, both in the message and in an error detail. The state
-// machine does not store the cycle, so it is empty on a retry.
+// explainDeadlock describes each waiter in the cycle, both in the message and in an error detail. If the call is a
+// retry, the cycle is empty, because the state machine does not store it.
 func explainDeadlock(cycle []machine.CycleWait) explanation {
 	u := explanation{reason: coordv1.Reason_REASON_DEADLOCK}
 	parts := []string{"the call would complete a cycle of calls that wait for each other"}

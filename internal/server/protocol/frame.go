@@ -28,9 +28,9 @@ const (
 	traceSize  = 25 // trace id, span id, flags
 )
 
-// maxUnsplit limits the encoded size of a select or an Attach, which cannot be split and so may need a
-// log entry to itself. The limit keeps that entry below the 1.5 MiB that etcd accepts, and admits
-// everything that the clients and the JSON API can send.
+// maxUnsplit limits the encoded size of a select or an Attach. These cannot be split, so each must fit
+// in a single log entry. The limit keeps that entry below etcd's maximum of 1.5 MiB, but is high enough
+// for everything that the clients and the JSON API can send.
 const maxUnsplit = 1_300 << 10
 
 // CheckSelectSize rejects a select that is too large for the named engine. Only etcd has a limit.

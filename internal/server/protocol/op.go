@@ -50,8 +50,7 @@ func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
 }
 
 // parseOpOnCall converts an op that refers to an earlier call. For example, a release op refers to the
-// call that acquired the lock. It
-// returns false for other ops.
+// call that acquired the lock. It returns false for other ops.
 func parseOpOnCall(out *machine.Op, in *coordv1.Op) bool {
 	switch op := in.GetOp().(type) {
 	case *coordv1.Op_End:

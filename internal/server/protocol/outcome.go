@@ -20,7 +20,8 @@ const (
 	MaxFrameBytes    = 256 << 10
 )
 
-// Estimated sizes, used for both outboxes and messages.
+// Estimated sizes in bytes. They are used to limit both a stream's outbox and the messages that it
+// sends.
 const (
 	OutcomeBytes   = 48
 	SlotRangeBytes = 24
@@ -292,11 +293,12 @@ func encodeReplaced(o *machine.Outcome) *coordv1.Outcome {
 	}
 }
 
-// fitReplaced shrinks an Attached response that is too large for clients. It first omits the calls
-// that had no effect, and sets replaced_last_seq to 0, which tells clients that all missing calls
-// had no effect. If that is not enough, it sends some results without a code, and clients report
-// their outcome as unknown. This happens only before state machine version 4, or with tens of
-// thousands of results.
+// fitReplaced shrinks an Attached response that is too large for clients. Responses get that large only
+// before state machine version 4, or with tens of thousands of results.
+//
+// It first omits the calls that had no effect. It also sets replaced_last_seq to 0, which tells clients
+// that every omitted call had no effect. If the response is still too large, it strips some results
+// down to their seq, and clients report those outcomes as unknown.
 func fitReplaced(out *coordv1.Attached, left []machine.Outcome) {
 	out.ReplacedLastSeq, out.Replaced = 0, out.Replaced[:0]
 	size := proto.Size(out)

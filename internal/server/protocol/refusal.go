@@ -41,7 +41,9 @@ func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.O
 		return status.Errorf(codes.Internal, "%s: unexpected state machine result %v", action, o.Code)
 	}
 	if u.reason != coordv1.Reason_REASON_CLOSED && u.reason != coordv1.Reason_REASON_CUT_SHORT && u.metadata[apierror.MetaDropped] == "" {
-		u.hint += UnderAnotherID // a new call would not help with a closed channel, a round that was cut short, or dropped data
+		// Suggest a new request id, unless a new call would not help either. That is the case for a
+		// closed channel, a wait group that was cut short, and dropped data.
+		u.hint += UnderAnotherID
 	}
 	return apierror.New(u.reason, action, u.cause, u.hint, u.metadata, u.details...)
 }
@@ -289,7 +291,8 @@ func hasKind(arms []core.Arm, k core.Kind) bool {
 	return slices.ContainsFunc(arms, func(a core.Arm) bool { return a.On.Kind == k })
 }
 
-// armsOf returns the objects that an op would create, with their properties, as arms.
+// armsOf returns an arm for each object that an op would create. Each arm holds the properties that the
+// op specifies for its object.
 func armsOf(op *machine.Op) []core.Arm {
 	switch {
 	case op.Type == machine.OpLimiter && op.LimiterOp != nil:

@@ -13,7 +13,7 @@ import (
 	"coordd.dev/table"
 )
 
-// explainLimit explains a limit that is not a quota.
+// explainLimit explains why a call was rejected by a fixed limit, as opposed to a quota.
 func explainLimit(value int64) explanation {
 	name, cause, hint := LimitText(value)
 	return explanation{coordv1.Reason_REASON_LIMIT, cause, hint, map[string]string{
@@ -35,7 +35,7 @@ func LimitText(value int64) (name, cause, hint string) {
 		name, cause, hint = "session", "the session has reached its limit of %d wait groups with unfinished tasks", "finish some tasks, then retry"
 	case lock.MaxSlotRanges:
 		name, cause, hint = apierror.LimitWaits, "the client has reached its limit of %d slot ranges", "release permits by count instead"
-	default: // a retry before state machine version 9, which did not store the resource
+	default: // a retried call; before version 9, the state machine did not store which limit applied
 		name, cause, hint = "cluster", "the cluster has reached a limit of %d", "see coordctl usage, then retry"
 	}
 	return name, fmt.Sprintf(cause, value), hint

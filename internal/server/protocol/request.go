@@ -245,14 +245,14 @@ func ParseLockAllArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	return arms, nil
 }
 
-// checkArm returns an error if an arm has an invalid field, or a field that does not apply to its
-// kind. a is the converted arm, and checkArm fills in its default count.
+// checkArm returns an error if an arm has an invalid field, or a field that does not apply to its kind.
+// The argument a is the converted form of the arm; checkArm also fills in its default count.
 func checkArm(action string, i int, in *coordv1.Arm, a *core.Arm) error {
 	if err := CheckName(action, a.On.Name); err != nil {
 		return err
 	}
-	only := core.Arm{On: a.On, N: 1}   // receives only the fields that are valid for this kind
-	misplaced := in.GetBucket() != nil // set if the conversion dropped a field
+	only := core.Arm{On: a.On, N: 1}   // a copy of a with only the fields that are valid for its kind
+	misplaced := in.GetBucket() != nil // the arm has an inapplicable field that the conversion dropped
 	var err error
 	switch a.On.Kind {
 	case core.Lock:

@@ -29,7 +29,7 @@ func CheckSlots(action string, slots []int64) error {
 
 func encodeSlotRanges(ranges []machine.SlotRange) (out []*coordv1.SlotRange) {
 	for _, r := range ranges {
-		out = append(out, &coordv1.SlotRange{First: r.First, Count: r.N, Arm: uint32(r.Arm)}) // below core.MaxArms
+		out = append(out, &coordv1.SlotRange{First: r.First, Count: r.N, Arm: uint32(r.Arm)}) // r.Arm is below core.MaxArms
 	}
 	return out
 }

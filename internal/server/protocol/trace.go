@@ -15,8 +15,9 @@ import (
 // context. The traceparent header cannot be used, because it refers to the follower's span.
 const callerTraceKey = "coordd-caller-trace-bin"
 
-// callerTrace returns the encoded trace context to store with a unary call's hold. It prefers the
-// context that the client sent, so that waiters link to the client's span, and falls back to the RPC's.
+// callerTrace returns the encoded trace context to store with a unary call's hold. It prefers the trace
+// context that the client sent, so that waiters link to the client's span. If there is none, it uses
+// the server's span for the RPC.
 func callerTrace(ctx context.Context) string {
 	if forwarded := metadata.ValueFromIncomingContext(ctx, callerTraceKey); len(forwarded) > 0 {
 		return parseTrace([]byte(forwarded[0]))

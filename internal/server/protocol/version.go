@@ -31,8 +31,8 @@ func RestrictFrame(f *machine.Frame, version uint64) {
 	}
 }
 
-// parseRequireVersion converts a RequireVersion to an OpNoop whose N is the version. Only RestrictFrame reads
-// N, which is not written to the log.
+// parseRequireVersion converts a RequireVersion op to an OpNoop, and stores the required version in the op's N
+// field. Only RestrictFrame reads that field; it is not written to the log.
 func parseRequireVersion(out *machine.Op, in *coordv1.RequireVersion) {
 	out.Type, out.N = machine.OpNoop, int64(min(in.GetVersion(), math.MaxInt64))
 }

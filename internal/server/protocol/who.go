@@ -7,8 +7,9 @@ import (
 	"coordd.dev/internal/core/query"
 )
 
-// A single request can scan the encoded client descriptions of all sessions. The functions in this file
-// do so without allocating, whereas DecodeWho could make a million allocations.
+// A single request can scan the encoded client descriptions (coordv1.Who) of all sessions. Calling
+// DecodeWho on each one could take a million allocations, so the functions in this file read the
+// encoded form directly.
 
 // Field numbers in Who and in its metadata map entries.
 const (
@@ -16,8 +17,9 @@ const (
 	fieldKey, fieldValue                     = 1, 2
 )
 
-// cutField splits an encoded message into its first field and the rest. number is 0 unless the field is
-// length-delimited, as all known fields of Who are.
+// cutField splits an encoded message into its first field and the rest. It supports only
+// length-delimited fields, because all known fields of a Who have that type. For any other field, it
+// returns zero values.
 func cutField(message string) (number byte, value, rest string) {
 	const typeBits, bytesType, more = 3, 2, 0x80
 	if len(message) < 2 || message[0]&(more|(1<<typeBits-1)) != bytesType {

@@ -13,7 +13,7 @@ import (
 const Hidden = "(hidden)"
 
 const (
-	minSecret = 4       // shorter secrets would match everywhere
+	minSecret = 4       // minimum length of a secret; shorter ones would match everywhere
 	minName   = 3       // minimum length of a name to recognize in free text
 	maxNames  = 200_000 // bounds the memory used for recognizing names
 )

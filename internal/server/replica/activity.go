@@ -29,7 +29,7 @@ type ActivityCounts struct {
 }
 
 // An activityRing holds the counts for the last hour. It needs no timer, because each access first adds
-// the intervals that have begun since the previous one.
+// any intervals that have begun since the previous access.
 type activityRing struct {
 	origin  time.Time     // start of interval 0; zero until start is called
 	skipped time.Duration // the part of interval 0 before start was called

@@ -15,8 +15,8 @@ const (
 	// resume without a gap.
 	maxChanges = 1 << 17
 
-	// pageChanges is the number of changes in one 6 KB page. A single slice would have to be copied each
-	// time it grew, which would stall the log.
+	// pageChanges is the number of changes in one 6 KB page. The journal uses pages because a single slice would
+	// have to be copied each time it grew, which would stall the log.
 	pageChanges = 32
 
 	// maxTextBytes limits the total size of the changes' strings. Without it, 4 KiB notes could take
@@ -26,8 +26,8 @@ const (
 	// MaxJournalBytes is the size of a journal with maxChanges and maxTextBytes.
 	MaxJournalBytes = 48 << 20
 
-	// maxSpareBytes is the maximum spare memory that the journal uses. It is enough for a full queue of
-	// the largest values.
+	// maxSpareBytes is the most spare memory that the journal can use (see SetSpareMemory). It is enough to fill
+	// one watcher's queue with values of the maximum size.
 	maxSpareBytes = maxQueuedChanges * core.MaxValue
 
 	// MaxWatches limits the number of watches on a node.
@@ -201,7 +201,8 @@ func (j *Journal) History(on core.Object, session core.SessionID, limit int) []K
 		j.mu.Lock()
 		stop := max(j.first(), next-min(next, maxScannedChanges)+1)
 		for ; next >= stop && len(out) < limit; next-- {
-			// After an outage, every client with tasks searches its wait group's history, so that must be cheap.
+			// For a wait group, skip the pages without a ChangeCutShort. This search must be cheap, because
+			// after an outage, every client with unfinished tasks reads its wait group's history.
 			if slot := j.slot(next); on.Kind == core.WaitGroup && j.numCutShort[slot/pageChanges] == 0 {
 				next -= slot % pageChanges
 				continue

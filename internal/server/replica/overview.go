@@ -36,7 +36,8 @@ type RefusedDeadlock struct {
 	textBytes int
 }
 
-// keepRefused records any deadlocks in the last entry's events. The caller must hold mu.
+// keepRefused records the rejected deadlocks that the last entry's events report. The caller must hold
+// mu.
 func (r *Replica) keepRefused(events []machine.Event) {
 	for i := range events {
 		if cycle := events[i].Cycle; cycle != nil {
@@ -56,7 +57,7 @@ func cycleTextBytes(cycle []machine.CycleWait) (n int) {
 	return n
 }
 
-// trimRefused removes the oldest deadlocks that exceed the limits.
+// trimRefused removes the oldest deadlocks until the list is within the limits.
 func trimRefused(list []RefusedDeadlock) []RefusedDeadlock {
 	first := len(list) - 1
 	for size := list[first].textBytes; first > 0 && len(list)-first < maxRefused; first-- {

@@ -20,8 +20,9 @@ type clockOrigin struct {
 // clockOrigins holds the origins of the most recent terms, oldest first.
 type clockOrigins []clockOrigin
 
-// set records that the leader's wall clock read now, in Unix milliseconds, when the cluster clock
-// read clock. It replaces any earlier origin for the same term.
+// set records the origin for a term from simultaneous readings of the cluster clock and the leader's
+// wall clock. The now argument is the wall time in Unix milliseconds. set replaces any earlier origin
+// for the same term.
 func (e *clockOrigins) set(term uint64, clock core.Clock, now int64) {
 	if now <= 0 || now > int64(machine.MaxTokenFloor>>TokensPerMilli) {
 		return // the leader's wall clock was never set
@@ -34,9 +35,10 @@ func (e *clockOrigins) set(term uint64, clock core.Clock, now int64) {
 	*e = append((*e)[max(0, len(*e)-maxClockOrigins+1):], clockOrigin{term, at})
 }
 
-// latest returns an upper bound on the wall time of an event, given its term and cluster time. The
-// origins of later terms also give upper bounds, because an outage cannot have a negative duration.
-// The resulting times therefore follow log order, even if the leaders' clocks disagree.
+// latest returns an upper bound on the wall time of an event, given its term and cluster time. It uses
+// the earliest origin among that term and all later ones. A later term's origin is a valid bound,
+// because the cluster clock only loses time between terms. The resulting times follow log order, even
+// if the leaders' clocks disagree.
 func (e clockOrigins) latest(term uint64, clock core.Clock) (at time.Time, ok bool) {
 	for i := len(e) - 1; i >= 0 && e[i].term >= term; i-- {
 		if !ok || e[i].at.Before(at) {

@@ -6,10 +6,10 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// Each watcher has a queue, so that it can keep up without scanning the journal, and so that changes
-// to other objects cannot evict those that a slow reader still needs. The queue retains strings that
-// the journal may have dropped, so its size is limited. When the queue is full, the watcher falls
-// back to scanning the journal, like a new watcher.
+// Each watcher has its own queue of changes. The queue saves the watcher from scanning the journal, and
+// prevents changes to other objects from evicting the changes that a slow reader still needs. Its size is
+// limited, because it retains strings that the journal may have dropped. When the queue is full, the
+// watcher falls back to scanning the journal, like a new watcher.
 const (
 	maxQueuedChanges = 1_024
 
@@ -115,7 +115,8 @@ type Batch struct {
 	room int // bytes left; negative if the only change exceeds the limit
 }
 
-// add appends a change if it fits, or if it is the first.
+// add appends a change to the batch if it fits, and reports whether it did. The first change is always
+// added.
 func (b *Batch) add(c *machine.Change) bool {
 	size := sizeOf(c)
 	if size > b.room && len(b.Changes) > 0 {

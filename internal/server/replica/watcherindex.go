@@ -54,7 +54,7 @@ func (x *watcherIndex) add(w *Watcher) {
 	x.size++
 }
 
-// remove is idempotent.
+// remove removes a watcher from the index. It is idempotent.
 func (x *watcherIndex) remove(w *Watcher) {
 	same := x.byFilter[w.On]
 	if _, ok := same[w]; !ok {

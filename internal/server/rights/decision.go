@@ -79,7 +79,7 @@ func (r *Rights) MayListOwnSessions(principal string) bool {
 	if !ok {
 		return false
 	}
-	_, by := rules.decideName(Read, Session, "") // only rules for all names match
+	_, by := rules.decideName(Read, Session, "") // the empty name matches only rules that cover all sessions
 	return !by.denies() && !slices.ContainsFunc(rules.list, func(r rule) bool { return r.deny && r.kind == Session && r.verbs.has(Read) })
 }
 
@@ -112,15 +112,15 @@ func (p *policy) decide(principal string, v Verb, on Resource) (by *rule, refusa
 
 func (r *rule) denies() bool { return r != nil && r.deny }
 
-// cronPrefix is prepended to a cron job's name to form the names of its lock and map. The names cannot change, or
-// different releases would not exclude each other. Permissions on the job's name therefore extend to them (invariant
-// 7).
+// cronPrefix is prepended to a cron job's name to form the names of its lock and map. The prefix must never change,
+// because mutual exclusion depends on all releases using the same names. Permissions on a job's own name therefore
+// extend to the prefixed names (invariant 7).
 const cronPrefix = "cron/"
 
 func (r *rule) isForCron() bool { return r != nil && strings.HasPrefix(r.name, cronPrefix) }
 
-// ruleForJob returns the prefix rule that grants access to a cron job's lock or map through the job's own name. It
-// returns nil unless prefix rules allow the verb on both a lock and a map of that name.
+// ruleForJob returns the rule that grants access to a cron job's lock or map by matching the job's name without
+// cronPrefix. It returns nil unless prefix rules allow the verb on both a lock and a map with that name.
 func (r *ruleSet) ruleForJob(v Verb, on Resource) (by *rule) {
 	kinds := []Kind{Kind(core.Lock), Kind(core.Map)}
 	job, ok := strings.CutPrefix(on.Name, cronPrefix)
@@ -139,8 +139,8 @@ func (r *ruleSet) ruleForJob(v Verb, on Resource) (by *rule) {
 	return by
 }
 
-// hasOnlyJob reports whether a cron/ rule grants a job's lock or map to a principal that has no access to the job's
-// own name. Such a job might belong to a different team than its name suggests.
+// hasOnlyJob reports whether the principal may acquire a job's lock or map through a rule for cronPrefix, but not
+// through the job's unprefixed name. Such a job might belong to a different team than its name suggests.
 func (r *ruleSet) hasOnlyJob(on Resource) bool {
 	allowed, by := r.decide(Acquire, on)
 	return allowed && by.isForCron() && r.ruleForJob(Acquire, on) == nil

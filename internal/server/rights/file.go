@@ -23,7 +23,7 @@ const (
 	maxRules      = 10_000
 	maxPrincipals = 10_000
 	maxNameLength = 256 // bytes
-	maxErrors     = 20  // reported for one file
+	maxErrors     = 20  // maximum number of errors reported for one file
 )
 
 // The content of a credentials file.
@@ -62,12 +62,12 @@ type hash [sha256.Size]byte
 type policy struct {
 	principals   map[string]*ruleSet
 	tokens       map[hash]tokenOwner
-	certificates map[string]string // principals by the name in their certificates
+	certificates map[string]string // maps the name in a certificate to its principal
 	numRules     int
-	quotas       map[quota.Client]quota.Quota // without zero values
+	quotas       map[quota.Client]quota.Quota // omits clients whose quota is the zero value
 	warnings     []string
 	fingerprint  string
-	cronUsers    []*ruleSet // of the principals that have a rule for names with cronPrefix
+	cronUsers    []*ruleSet // rules of each principal that has a rule for names with cronPrefix
 
 	issuers   []oidc.Issuer
 	mappings  map[string][]*mapping // by issuer name
@@ -92,7 +92,8 @@ func (p *policy) ownerOf(token hash) (string, error) {
 	return owner.principal, nil
 }
 
-// parse reads the content of a credentials file in the directory dir. The error lists up to maxErrors problems.
+// parse parses the content of a credentials file. Relative paths in the file are resolved against dir. The error
+// lists up to maxErrors problems.
 func parse(data []byte, dir string) (*policy, error) {
 	if len(data) > maxFileSize {
 		return nil, fmt.Errorf("the file has %d bytes, more than the allowed %d", len(data), maxFileSize)
@@ -101,7 +102,7 @@ func parse(data []byte, dir string) (*policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(doc.Doubts) > 0 { // permissions must not depend on a guess
+	if len(doc.Doubts) > 0 { // reject ambiguous input, because permissions must not depend on a guess
 		return nil, doc.Doubts[0]
 	}
 	var in fileJSON
@@ -130,7 +131,7 @@ func (at place) member(key string) place {
 	return place{strings.TrimPrefix(at.path+"."+key, "."), at.node.Member(key)}
 }
 
-// item returns the place of an item of the list with the given key.
+// item returns the location of element i in the list that is stored under the given key.
 func (at place) item(key string, i int) place {
 	list := at.member(key)
 	return place{fmt.Sprintf("%s[%d]", list.path, i), list.node.Children[i]}
@@ -254,7 +255,7 @@ func (p *parser) token(at place, principal string, in tokenJSON) {
 
 func (p *parser) rules(at place, in []ruleJSON) []rule {
 	if p.policy.numRules += len(in); p.policy.numRules > maxRules {
-		return nil // file reports this
+		return nil // parser.file reports this error
 	}
 	type key struct {
 		kind         Kind

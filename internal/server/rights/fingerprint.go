@@ -10,8 +10,9 @@ import (
 // Fingerprint returns a short hash of the current principals and issuers, so that nodes can compare their files.
 func (r *Rights) Fingerprint() string { return r.policy().fingerprint }
 
-// fingerprint ignores comments, layout, local paths, quotas and the order of entries. Every principal can read the
-// result, so it covers too little of a token's hash to confirm a guess.
+// fingerprint returns a short hash of the file's content. It ignores comments, layout, local paths, quotas and the
+// order of entries. Because every principal can read the fingerprint, it includes only the first two characters of
+// each token's hash, which is too little to confirm a guessed token.
 func (in *fileJSON) fingerprint() string {
 	var facts []string
 	add := func(fact ...any) { facts = append(facts, fmt.Sprintf("%#v", fact)) }

@@ -17,7 +17,8 @@ type mappingJSON struct {
 	Claims map[string]any `json:"claims"`
 }
 
-// A mapping assigns an issuer's tokens to a principal if they satisfy all of its conditions.
+// A mapping assigns tokens from one issuer to a principal. It matches a token that satisfies all of the
+// conditions.
 type mapping struct {
 	principal  string
 	conditions []condition
@@ -54,7 +55,8 @@ func (p *policy) mappingOf(issuer string, token *oidc.Token) (found *mapping, er
 	if found != nil {
 		return found, nil
 	}
-	// Report the token's values rather than the expected ones, because the caller might be a stranger.
+	// Report the token's values rather than the expected ones, which must not be revealed to an unauthorized
+	// caller.
 	var names, compared []string
 	for _, m := range p.mappings[issuer] {
 		for _, c := range m.conditions {
@@ -70,13 +72,14 @@ func (p *policy) mappingOf(issuer string, token *oidc.Token) (found *mapping, er
 	return nil, err
 }
 
-// claimPattern allows a star only after a separator. Otherwise, "team*" would also match a stranger's "team2".
+// claimPattern matches the valid patterns for a claim. A trailing star is allowed only after a separator,
+// because "team*" would also match "team2", which someone else might own.
 var claimPattern = regexp.MustCompile(`^[^*]+([:/]\*)?$`)
 
 func (p *parser) mapping(at place, principal string, in mappingJSON) {
 	p.checkKeys(at, "issuer", "claims")
 	if p.numMappings++; p.numMappings > maxMappings {
-		return // file reports this
+		return // parser.file reports this error
 	}
 	i := slices.IndexFunc(p.policy.issuers, func(issuer oidc.Issuer) bool { return issuer.Name == in.Issuer })
 	if i < 0 {
@@ -103,7 +106,8 @@ func (p *parser) mapping(at place, principal string, in mappingJSON) {
 	}
 }
 
-// warnOfOverlaps reports mappings that can never succeed, because a mapping of another principal includes them.
+// warnOfOverlaps warns about mappings that can never succeed, because every token that they match also matches
+// a mapping of another principal.
 func (p *parser) warnOfOverlaps() {
 	for _, issuer := range p.policy.issuers {
 		for _, m := range p.policy.mappings[issuer.Name] {

@@ -8,8 +8,8 @@ import (
 	"coordd.dev/internal/server/oidc"
 )
 
-// This file rejects mappings that strangers could match. Any user of a platform can request a token with any
-// audience, and can choose the names of branches, environments and workflows.
+// This file rejects mappings that unrelated users of the issuer's platform could match. Any user of a platform
+// can request a token with any audience, and can choose the names of branches, environments and workflows.
 
 // These expressions recognize a platform by its issuer URL.
 var (
@@ -17,8 +17,9 @@ var (
 	gitlabURL = regexp.MustCompile(`(?i)^https://[^/]*gitlab`)
 )
 
-// These expressions match a condition, written as claim=pattern, that identifies an owner or a project.
-// GitHub's job_workflow_ref and GitLab's ci_config_ref_uri do not, because other projects can reuse a workflow.
+// These expressions match the conditions that identify an owner or a project. A condition is written as
+// claim=pattern. GitHub's job_workflow_ref and GitLab's ci_config_ref_uri are deliberately left out, because
+// other projects can reuse a workflow.
 var (
 	kubernetesNamespace = regexp.MustCompile(`^sub=system:serviceaccount:[^:*]+:.`)
 

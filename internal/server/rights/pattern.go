@@ -9,7 +9,7 @@ import (
 // A pattern matches the names that a deny rule covers in addition to its literal name or prefix.
 type pattern struct {
 	head string         // the literal prefix of all matching names
-	rest *regexp.Regexp // matches what follows; nil if nothing does
+	rest *regexp.Regexp // matches the text after head; nil if the name must equal head
 }
 
 var (
@@ -58,7 +58,8 @@ func newPattern(name string) *pattern {
 	return &pattern{name[:first[0]], regexp.MustCompile(`^(?s:` + expression(name[first[0]:]) + `)$`)}
 }
 
-// expression translates a name with wildcards to a valid regular expression. Each wildcard also matches itself.
+// expression translates a name with wildcards to a valid regular expression. Each wildcard also matches its own
+// literal text.
 func expression(name string) string {
 	at := wildcards.FindStringIndex(name)
 	if at == nil {

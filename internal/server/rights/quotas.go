@@ -62,15 +62,17 @@ func (p *parser) limits(at place, in quotaJSON, defaults quota.Amounts) quota.Am
 	return defaults
 }
 
-// sizePattern rejects commas, because they can be decimal or thousands separators.
+// sizePattern matches a size such as "1.5MiB". It rejects commas, because a comma could be either a decimal or
+// a thousands separator.
 var sizePattern = regexp.MustCompile(`^\d{1,10}(\.\d{1,2})? ?[kKmMgG]?[iI]?[bB]?$`)
 
-// parseAmount returns a number or a size, with or without quotes. The result is out of range if it is neither.
+// parseAmount parses a number or a size, with or without quotes. For any other input, it returns a value that
+// fails the caller's range check.
 func parseAmount(r quota.Resource, value json.RawMessage) int64 {
 	text := strings.TrimSpace(strings.Trim(string(value), `"`))
 	if r.IsBytes() && sizePattern.MatchString(text) {
 		n, _ := humanize.ParseBytes(text)
-		return int64(n) // an overflow is out of range
+		return int64(n) // after an overflow, the result fails the caller's range check
 	}
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n

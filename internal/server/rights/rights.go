@@ -47,7 +47,7 @@ type Rights struct {
 
 	current   atomic.Pointer[policy] // the last valid content of the file
 	opened    time.Time
-	lastCheck atomic.Int64 // when the file was last checked, in nanoseconds since opened
+	lastCheck atomic.Int64 // when the file was last checked, in nanoseconds since r.opened
 
 	// mu is held while the file is checked. The fields below describe the file that was read last,
 	// even if its content was not valid.
@@ -108,7 +108,7 @@ func (r *Rights) AuthenticateToken(token string) (Identity, error) {
 	p := r.policy()
 	isJWT := p.verifier != nil && oidc.IsJWT(token)
 	if isJWT {
-		if id, ok := p.cachedIdentity(token); ok { // a policy never caches the tokens that it lists
+		if id, ok := p.cachedIdentity(token); ok { // tokens that are listed in the file are never in this cache
 			return id, nil
 		}
 	}
@@ -202,7 +202,7 @@ func (r *Rights) reload() {
 	before := r.sum
 	data, err := r.readFile()
 	if err != nil {
-		if r.info != nil { // log it once
+		if r.info != nil { // log only the first of consecutive failures
 			r.logger.Error(LogUnreadable, "err", err)
 		}
 		r.info = nil
@@ -220,7 +220,7 @@ func (r *Rights) reload() {
 	r.logger.Info("credentials file has changed; the new rules are in force", "file", r.path, "principals", len(p.principals), "rules", p.numRules)
 }
 
-// isUnchanged reports whether info proves that the file has not changed since it was read. It requires mu.
+// isUnchanged reports whether info proves that the file has not changed since it was read. The caller must hold mu.
 func (r *Rights) isUnchanged(info fs.FileInfo) bool {
 	return r.info != nil && os.SameFile(info, r.info) && info.Size() == r.info.Size() &&
 		info.ModTime().Equal(r.info.ModTime()) && r.readAt.Sub(info.ModTime()) > mtimeGranularity

@@ -114,13 +114,13 @@ func (r Resource) String() string {
 // A rule is one element of "rules" in the file.
 type rule struct {
 	kind   Kind
-	name   string // without the star of a prefix
+	name   string // for a prefix, excludes the trailing star
 	prefix bool
 	verbs  verbSet
 	deny   bool
 
 	pattern *pattern // additional names that a deny rule covers, or nil
-	line    int      // in the file
+	line    int      // line number in the credentials file
 }
 
 // String returns the rule in the format of the file.
@@ -203,7 +203,7 @@ func newRuleSet(list []rule) *ruleSet {
 type match struct {
 	verb Verb
 	permission
-	specificity int // of allowRule; 0 if there is none yet
+	specificity int // specificity of allowRule; 0 if no allow rule has matched yet
 }
 
 func (m *match) add(p permission, specificity int) {
@@ -223,8 +223,8 @@ func (m *match) result() (allowed bool, by *rule) {
 	return m.allow.has(m.verb), m.allowRule
 }
 
-// earlier chooses between two rules with the same effect, so that the result does not depend on map iteration order.
-// a may be nil.
+// earlier returns whichever of two rules comes first in the file. It is used to choose between rules with the same
+// effect, so that the result does not depend on map iteration order. The first argument may be nil.
 func earlier(a, b *rule) *rule {
 	if a == nil || cmp.Or(cmp.Compare(b.line, a.line), cmp.Compare(b.name, a.name)) < 0 {
 		return b
@@ -232,8 +232,8 @@ func earlier(a, b *rule) *rule {
 	return a
 }
 
-// specificity ranks rules: a longer prefix above a shorter one, a full name above all prefixes, and
-// for the same name a rule for one kind above a rule for all kinds.
+// specificity returns a rule's rank; higher values are more specific. A full name outranks all prefixes, and a
+// longer prefix outranks a shorter one. If the names are equal, a rule for one kind outranks a rule for all kinds.
 func specificity(k Kind, length int, fullName bool) int {
 	s := 2*length + 1
 	if fullName {
@@ -279,7 +279,7 @@ func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed bool, by 
 	if k == AnyKind {
 		for each := range core.Kinds() {
 			if each.Optional() {
-				continue // the server omits them from the response instead
+				continue // the server omits unreadable optional kinds from the response instead
 			}
 			if allowed, by = r.decidePrefix(v, Kind(each), prefix); !allowed {
 				break
@@ -288,9 +288,9 @@ func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed bool, by 
 		return allowed, by
 	}
 	m := match{verb: v}
-	var withdraws *rule // a rule for some of the names that does not allow the verb
+	var withdraws *rule // a narrower rule that withholds the verb for some names under the prefix
 	narrower := func(p permission) {
-		m.add(p, 0) // only what it denies
+		m.add(p, 0) // with specificity 0, only the denied verbs count
 		if p.allow != 0 && !p.allow.has(v) {
 			withdraws = earlier(withdraws, p.allowRule)
 		}
@@ -342,14 +342,14 @@ func (r *ruleSet) readable(most int) []Resource {
 			}
 		}
 	}
-	slices.SortFunc(named, func(a, b Resource) int { // a resource comes before its parts
+	slices.SortFunc(named, func(a, b Resource) int { // sort each prefix before the resources that it contains
 		if a.Name == b.Name && a.Prefix != b.Prefix {
 			if a.Prefix {
 				return -1
 			}
 			return 1
 		}
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind.String(), b.Kind.String())) // "*" is the least
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind.String(), b.Kind.String())) // the kind "*" sorts first
 	})
 	var found []Resource
 	for _, on := range named[:min(len(named), maxCandidates)] {
@@ -363,7 +363,8 @@ func (r *ruleSet) readable(most int) []Resource {
 	return found
 }
 
-// maxCandidates limits the rules that readable checks, because each check can scan all rules.
+// maxCandidates limits the number of resources that [ruleSet.readable] checks, because each check can scan all
+// rules.
 const maxCandidates = 1_000
 
 func (r Resource) isPartOf(whole Resource) bool {

@@ -35,7 +35,8 @@ var (
 	sessionName = regexp.MustCompile(`^[0-9a-f]{16}$|^[0-9a-f]*\*`)
 )
 
-// doubt returns a warning about a rule taken on its own, or "". name is the name as written in the file.
+// doubt returns a warning if the rule looks like a mistake, and "" otherwise. It does not consider other rules.
+// The argument is the rule's name as written in the file.
 func (r *rule) doubt(name string) string {
 	meant := intended(r.kind, name)
 	switch {

@@ -11,7 +11,7 @@ import (
 	"coordd.dev/internal/server/oidc"
 )
 
-// maxCachedBytes limits the total length of the tokens that a workloadCache represents. It is enough for
+// maxCachedBytes limits the total length of the tokens that have entries in a workloadCache. It is enough for
 // about 7,000 Kubernetes tokens.
 const maxCachedBytes = 8 << 20
 
@@ -28,7 +28,7 @@ type binding struct {
 	name    string // see Identity.Workload
 
 	verifier   *oidc.Verifier // identifies the policy without keeping it in memory
-	generation uint64         // of the keys
+	generation uint64         // the verifier's key generation when the binding was created
 	deadline   time.Time
 }
 
@@ -58,7 +58,7 @@ func (p *policy) authenticateJWT(raw string) (Identity, error) {
 		return Identity{}, err
 	}
 	id, err := p.identify(&workload{token: token})
-	if err == nil { // strangers with valid tokens must not be able to fill the cache
+	if err == nil { // valid tokens without a principal must not be able to fill the cache
 		p.workloads.add(raw, id.workload)
 	}
 	return id, err
@@ -84,23 +84,25 @@ func (p *policy) identify(w *workload) (Identity, error) {
 	return Identity{Principal: b.mapping.principal, Workload: b.name, workload: w}, nil
 }
 
-// A workloadCache avoids verifying a signature for every call. When it is full, it starts over, which costs
-// one verification per token that is still in use. The zero value is an empty cache.
+// A workloadCache holds verified tokens, so that their signatures need not be verified for every call. When
+// the cache is full, it is cleared, which costs one verification per token that is still in use. The zero
+// value is an empty cache.
 type workloadCache struct {
 	mu      sync.RWMutex
 	entries map[cacheKey]*workload
 	bytes   int
 }
 
-// A cacheKey identifies a JWT without revealing its signature, either in memory or through the duration of
-// a lookup. The rest of the token grants no access and is not hashed, which saves time on every JSON request.
+// A cacheKey identifies a JWT. It holds only a hash of the signature, so neither the process's memory nor the
+// timing of a lookup can reveal the signature. The rest of the token grants no access by itself. It is left
+// unhashed to save time on every JSON request.
 type cacheKey struct {
 	signed    string // the header and the claims
 	signature hash
 }
 
 func cacheKeyOf(raw string) cacheKey {
-	const rsa2048 = 342 // length of the usual signature, which then needs no allocation
+	const rsa2048 = 342 // length of a typical encoded signature, which fits in a stack buffer
 	start := strings.LastIndexByte(raw, '.') + 1
 	return cacheKey{raw[:start], sha256.Sum256(append(make([]byte, 0, rsa2048), raw[start:]...))}
 }

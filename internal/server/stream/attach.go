@@ -54,7 +54,7 @@ type Server struct {
 	cfg     Config
 	hub     *Hub
 	readers sync.WaitGroup
-	parsers sync.Pool // of *protocol.FrameParser
+	parsers sync.Pool // pool of *protocol.FrameParser
 }
 
 // New returns a Server whose streams get their events from hub.
@@ -176,7 +176,7 @@ func (a *attachment) sendNext() (more bool, end func() error) {
 	if a.unsent.hasMessage() {
 		return true, nil
 	}
-	clear(a.taken) // let the garbage collector free their descriptions
+	clear(a.taken) // let the garbage collector free the outcomes' descriptions
 	if a.unsent.outcomes = nil; cap(a.taken) > protocol.MaxFrameOutcomes {
 		a.taken = nil // do not retain an unusually large buffer
 	}
@@ -376,7 +376,9 @@ func (a *attachment) readFrame() error {
 // an op that the state machine rejects.
 func (a *attachment) submitFrame(frame *machine.Frame) {
 	allowed := a.admission.PermitOps(a.caller, frame, a.reasons.add)
-	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // must follow PermitOps, which would forbid the substituted ops
+	// RestrictFrame must run after PermitOps, which would otherwise report the substituted ops as
+	// forbidden.
+	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version)
 	protocol.RestrictSelects(frame, a.server.cfg.Log.Engine().Name())
 	urgency := protocol.FrameUrgency(frame)
 	var room capacity.Reservation
@@ -393,8 +395,8 @@ func (a *attachment) submitFrame(frame *machine.Frame) {
 	a.submit(frame, urgency, room, applied)
 }
 
-// source returns the session that proposes the command, or the client instance if it has no session
-// yet.
+// source identifies a command's sender to the log. It returns the session id, or the client's instance
+// id if there is no session yet.
 func (a *attachment) source(c machine.Command) raftstore.Source {
 	attach, ok := c.(*machine.Attach)
 	switch {

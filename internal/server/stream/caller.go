@@ -52,9 +52,10 @@ func (c *Caller) Accept() {
 	}
 }
 
-// offer delivers an Answer from the log. Before Accept is called, it saves the first Answer
-// instead. A saved grant is overwritten by a later outcome that ends the hold, because the state
-// machine might then have accepted a different call with the same request id.
+// offer delivers an Answer from the log. Until Accept is called, offer saves the first Answer instead
+// of delivering it. If the saved Answer is a grant, a later outcome that ends the hold overwrites it.
+// Once the hold has ended, the state machine might accept a different call with the same request id,
+// and that call must not receive the old grant.
 func (c *Caller) offer(a Answer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,7 +114,7 @@ func (h *Hub) answerCallers(events []machine.Event) {
 	for i := range events {
 		e := &events[i]
 		if e.Code == core.Recalled {
-			continue // the hold continues; the client learns of the recall when it renews
+			continue // the hold is still valid; the client learns of the revocation when it renews
 		}
 		for _, c := range of[e.Request] {
 			c.offer(Answer{Outcome: protocol.NewOutcome(e)})

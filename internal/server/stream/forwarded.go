@@ -18,8 +18,9 @@ func (s *Server) AuthorizeOps(ss grpc.ServerStream) grpc.ServerStream {
 	return &forwardedStream{ServerStream: ss, server: s}
 }
 
-// A forwardedStream replaces each forbidden op with one that the leader rejects. It cannot respond to the op itself:
-// sequence numbers must have no gaps, and the op might be a retry that already has a result.
+// A forwardedStream replaces each forbidden op with one that the leader rejects. The follower cannot simply drop the
+// op and send the rejection itself, because sequence numbers must have no gaps, and the op might be a retry that
+// already has a result.
 type forwardedStream struct {
 	grpc.ServerStream
 	server  *Server
@@ -45,7 +46,8 @@ func (f *forwardedStream) RecvMsg(m any) error {
 	})
 	for _, op := range request.GetOps().GetOps() {
 		if seq := op.GetSeq(); forbidden[core.Seq(seq)] {
-			// No release lets a client send an op on Redis keys, regardless of its permissions.
+			// Substitute an op on Redis keys. Leaders of every release reject such an op from a client, regardless of
+			// the client's permissions.
 			*op = coordv1.Op{Seq: seq, Op: &coordv1.Op_Key{Key: (&keyop.Op{Verb: keyop.Read}).Append(nil)}}
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// An attachKey identifies an Attach.
+// An attachKey identifies an Attach command by the client's instance and epoch.
 type attachKey struct{ instance, epoch uint64 }
 
 // A stream is the hub's view of a session stream.
@@ -47,7 +47,7 @@ func (st *stream) isBound() bool {
 // A Hub routes events from applied log entries to this node's streams and callers.
 type Hub struct {
 	mu      sync.Mutex
-	closed  bool // rejects new streams and callers
+	closed  bool // if set, the hub rejects new streams and callers
 	streams map[*stream]struct{}
 	pending map[attachKey]*stream // waiting for the result of their Attach
 	bound   map[core.SessionID]*stream
@@ -126,7 +126,7 @@ func (h *Hub) remove(st *stream) {
 	}
 }
 
-// cutAll cuts all streams.
+// cutAll closes all streams with the error that the given function builds.
 func (h *Hub) cutAll(why func() error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -226,7 +226,9 @@ func (h *Hub) push(st *stream, events []machine.Event) {
 	}
 	if onlyLimits(events) {
 		if d := st.admission.RefusalDelay(st.caller, len(events)); d > 0 {
-			time.AfterFunc(d, st.wake) // any other outcome flushes these early, so it is not delayed behind them
+			// Delay the rejections. If another outcome arrives first, it wakes the stream early, so
+			// other outcomes are never held up.
+			time.AfterFunc(d, st.wake)
 			return
 		}
 	}

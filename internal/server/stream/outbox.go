@@ -55,8 +55,8 @@ type outbox struct {
 	attached *machine.Event  // sent before the queue
 	renewal  machine.Renewal // also sent before the queue; 0 if there is none
 	queue    []protocol.Outcome
-	bytes    int          // size of queue and attached
-	slots    int          // portion of bytes used by slot ranges
+	bytes    int          // total size of the queue and attached fields
+	slots    int          // the part of that size that is used by slot ranges
 	sending  int          // size of the batch that the handler is sending
 	end      func() error // builds the error for the client; nil until the stream is cut
 }
@@ -145,7 +145,7 @@ func (o *outbox) finish(why func() error, forget bool) {
 	o.wake()
 }
 
-// contents is a batch drained from an outbox.
+// A contents value holds the messages that were drained from an outbox.
 type contents struct {
 	attached *machine.Event
 	renewal  machine.Renewal

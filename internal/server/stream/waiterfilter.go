@@ -18,7 +18,7 @@ type waiterFilter struct {
 	pending map[core.Seq]bool
 }
 
-// register remembers the ops that set the option.
+// register remembers which of the ops set omit_waiters.
 func (f *waiterFilter) register(ops []*coordv1.Op) {
 	for _, op := range ops {
 		if !op.GetDescribe().GetOmitWaiters() {

@@ -46,7 +46,7 @@ func (r ranking[T]) with(item T, score float64) ranking[T] {
 // their quotas.
 func QuotaMetrics(l *quota.Ledger) (all []telemetry.Quota) {
 	var nearest [len(quota.Amounts{})]ranking[quota.Usage]
-	if l.HasReserve() { // without a reserve, there is only one client, and its usage equals the cluster's
+	if l.HasReserve() { // before core.VersionOfQuotas, there is only one client, whose usage equals the cluster's
 		for _, c := range l.Clients() {
 			for r := range quota.Resources() {
 				u := l.Usage(c, r)

@@ -26,8 +26,8 @@ const (
 	// warnInterval is the time between two warnings about the same limit.
 	warnInterval = 10 * time.Minute
 
-	// minResultLimit is the lowest limit on stored results whose budget still covers all the data that one
-	// session may keep (rule B10).
+	// minResultLimit is the lower bound for the cluster's limit on stored results. With a lower limit, the data
+	// budget would be too small for all the data that one session may keep (rule B10).
 	minResultLimit = session.DataBudgetDivisor * session.MaxDataBytes
 )
 

@@ -15,11 +15,13 @@ const (
 	maxObjects    = 10_000 // maximum number of objects tracked at a time
 )
 
-// objectSums finds the largest objects in bounded memory. When it is full, it discards the smaller half of
-// its objects. If a discarded object is charged again, its sum is therefore too low.
+// objectSums totals the usage of each object, to find the largest objects in bounded memory. When the map
+// is full, the smaller half of its objects is discarded. If a discarded object is added again later, its
+// total is therefore too low.
 type objectSums map[core.Object]*quota.Amounts
 
-// add counts c if deleting or purging its object would free it.
+// add adds a charge to its object's total. It ignores charges that deleting or purging the object would
+// not free.
 func (s objectSums) add(c quota.Charge) {
 	if c.Resource.Kind() == 0 {
 		return

@@ -20,7 +20,7 @@ const (
 // High returns the usages that operators should be warned about, for the cluster and the given clients.
 // Those closest to their limits come first.
 func High(l *quota.Ledger, clients []quota.Client) (high []quota.Usage) {
-	if l.HasReserve() { // without a reserve, the cluster's limits are reported under quota.Nobody
+	if l.HasReserve() { // before core.VersionOfQuotas, the cluster's limits are reported under quota.Nobody
 		clients = append(slices.Clip(clients), quota.Cluster)
 	}
 	for _, c := range clients {
@@ -86,7 +86,7 @@ func AddPrefixes(out *coordv1.GetUsageResponse, v machine.View, prefix string, c
 	out.Objects = objects.largest(v.Ledger())
 }
 
-// shareOfCluster compares sum with the cluster-wide limits.
+// shareOfCluster returns each nonzero amount in sum, paired with the cluster-wide limit for its resource.
 func shareOfCluster(l *quota.Ledger, sum *quota.Amounts) []*coordv1.ResourceUsage {
 	return usedResources(func(r quota.Resource) quota.Usage {
 		return quota.Usage{Resource: r, Used: sum[r], Limit: l.Usage(quota.Cluster, r).Limit}
@@ -118,7 +118,7 @@ func fullerFirst(a, b *coordv1.ResourceUsage) int {
 	return cmp.Compare(float64(b.GetUsed())/float64(b.GetLimit()), float64(a.GetUsed())/float64(a.GetLimit()))
 }
 
-// A row has at least one resource.
+// A row is one line of a usage report, for a client or a prefix. It must list at least one resource.
 type row interface {
 	GetResources() []*coordv1.ResourceUsage
 }

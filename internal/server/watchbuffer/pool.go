@@ -16,8 +16,9 @@ const (
 	// MaxBytes is the default size of a pool, and the largest useful one.
 	MaxBytes = 256 << 20
 
-	// stallTime is shorter than the 8 s of silence after which clients abandon a watch. A watch that is waiting
-	// for room therefore gets it before its client gives up.
+	// stallTime is how long a write may block before its watch is considered stalled. Clients abandon a watch
+	// after 8 s of silence. stallTime is shorter, so that the pool frees room for a waiting watch before that
+	// watch's client gives up.
 	stallTime = 3 * time.Second
 
 	reclaimInterval = 500 * time.Millisecond
@@ -49,12 +50,12 @@ type Pool struct {
 	guaranteed int64
 
 	mu      sync.Mutex
-	used    int64                // bytes of responses, slots and reservations; the last responses admitted may exceed a limit
-	shared  map[string]*response // the counted responses, by content
-	scratch []byte               // for encoding a response that might turn out to be in shared
+	used    int64                // bytes in responses, slots and reservations; the last admission may overshoot a limit
+	shared  map[string]*response // the responses that count against the pool, keyed by content
+	scratch []byte               // buffer for encoding a response before looking it up in the shared map
 	queues  map[*Queue]struct{}
 	waiting map[quota.Client][]*Queue // queues blocked in awaitRoom; no list is empty
-	turns   []quota.Client            // the keys of waiting, in the order in which they are served
+	turns   []quota.Client            // the keys of the waiting map, in the order in which they are served
 	timer   *time.Timer               // runs reclaim; nil unless a run is scheduled
 
 	displaced int // watches that could not resume since reclaim last ran
@@ -65,7 +66,7 @@ type response struct {
 	data []byte // never modified
 
 	// Guarded by the pool's mutex.
-	cost int64 // 0 if the response is not counted
+	cost int64 // 0 if the response does not count against the pool
 	refs int64
 	text func() ([]byte, error) // see Message.Text
 }
@@ -91,7 +92,7 @@ func (p *Pool) Reclaim(resuming bool) {
 	p.scheduleReclaim()
 }
 
-// The following methods, except for reclaim, must be called with mu held.
+// The following methods, except for reclaim and reclaimStalled, must be called with mu held.
 
 func (p *Pool) isFull() bool     { return p.reaches(p.used) }
 func (p *Pool) isHalfFull() bool { return p.reaches(2 * p.used) }
@@ -105,7 +106,8 @@ func (p *Pool) use(n int64) {
 	p.cfg.Charge(p.used-n, p.used)
 }
 
-// retain returns a counted reference to a response with this content. It copies data if necessary.
+// retain returns the shared response with this content, and increments its reference count. If there is no such
+// response yet, retain creates one from a copy of data.
 func (p *Pool) retain(data []byte) *response {
 	r := p.shared[keyOf(data)]
 	if r == nil {
@@ -119,7 +121,7 @@ func (p *Pool) retain(data []byte) *response {
 	return r
 }
 
-// release drops references. The caller must then call grant.
+// release drops one reference to each response. The caller must then call [Pool.grant].
 func (p *Pool) release(responses ...*response) {
 	for _, r := range responses {
 		if r.cost == 0 {
@@ -159,7 +161,7 @@ func (p *Pool) enqueue(q *Queue) {
 	p.waiting[q.client] = append(p.waiting[q.client], q)
 }
 
-// dequeue does nothing if q is not waiting.
+// dequeue removes q from the queues that are waiting for room. It does nothing if q is not waiting.
 func (p *Pool) dequeue(q *Queue) {
 	if rest := slices.DeleteFunc(p.waiting[q.client], func(w *Queue) bool { return w == q }); len(rest) > 0 {
 		p.waiting[q.client] = rest
@@ -175,7 +177,7 @@ func (p *Pool) scheduleReclaim() {
 	}
 }
 
-// reclaim implements invariant 6.
+// reclaim frees the memory that stalled watches retain; see invariant 6 in the package documentation.
 func (p *Pool) reclaim() {
 	if n := p.reclaimStalled(); n > 0 {
 		p.cfg.Logger.Warn("memory for watches is short; disconnecting clients that have stopped reading their watches", "watches", n)
@@ -202,10 +204,11 @@ func (p *Pool) reclaimStalled() (aborted int) {
 	return p.abort(stalled, displaced)
 }
 
-// abort aborts the stalled watches that retain the most memory. It aborts at least n of them, and more if
-// the pool is full. The additional aborts free at most half of the guaranteed amount at a time, so that the
-// clients do not all reconnect at once. Stalled watches may also keep that much between them, because
-// aborting many watches that share one value would free almost nothing.
+// abort aborts stalled watches, starting with those that retain the most memory. It aborts at least n of them,
+// and more if the pool is full. The additional aborts have two limits, each equal to half of p.guaranteed.
+// First, one call frees at most that much memory, so that the clients do not all reconnect at once. Second, the
+// remaining stalled watches may retain that much in total, because aborting many watches that share one value
+// would free almost nothing.
 func (p *Pool) abort(stalled []*Queue, n int) (aborted int) {
 	var retained int64
 	for _, q := range stalled {

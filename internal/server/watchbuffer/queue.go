@@ -19,7 +19,8 @@ const (
 	// SmallBytes is the size up to which a watch can always send a response.
 	SmallBytes = 4 << 10
 
-	// These limit the responses in one queue, whether they are shared or not.
+	// These constants limit the total size and the number of responses in one queue, including responses that are
+	// shared with other queues.
 	maxQueueBytes  = 1 << 20
 	maxQueueLength = 1_024
 
@@ -52,7 +53,7 @@ type Queue struct {
 	responses      []*response
 	bytes          int           // total size of responses
 	writingSince   time.Time     // zero unless responses[0] is being written
-	lacks          int64         // cost of a discarded response; later ones are discarded too, until awaitRoom
+	lacks          int64         // room needed by a discarded response; while nonzero, later responses are discarded too
 	firstDiscarded uint64        // revision of the first change in that response, or 0
 	granted        chan struct{} // closed when awaitRoom may return
 	reserved       int64         // bytes reserved by awaitRoom for the next response
@@ -98,7 +99,7 @@ func (q *Queue) Add(r *coordv1.WatchResponse) (bool, error) {
 	return err == nil && q.add(p.scratch), err
 }
 
-// addSmall takes ownership of data.
+// addSmall queues an encoded response of at most SmallBytes. It takes ownership of data.
 func (q *Queue) addSmall(data []byte) bool {
 	q.pool.mu.Lock()
 	defer q.pool.mu.Unlock()
@@ -145,8 +146,8 @@ func (q *Queue) discardBacklog() {
 	}
 }
 
-// share returns this watch's share of the cost of the response being written. The caller must hold the
-// pool's mutex.
+// share returns the cost of the response that is being written, divided by the number of watches that refer to
+// it. The caller must hold the pool's mutex.
 func (q *Queue) share() int64 {
 	r := q.responses[0]
 	return r.cost / max(r.refs, 1)

@@ -117,8 +117,9 @@ func (q *Queue) addEncoded(data mem.BufferSlice) bool {
 	return q.add(p.scratch)
 }
 
-// resumePoint returns the revision before the first change that was discarded. The last response that was
-// written can be seconds older, and a busy leader's journal might not reach back that far.
+// resumePoint returns the revision just before the first discarded change. Resuming after the last
+// written response would be less reliable: that response can be seconds older, and a busy leader's
+// journal might not reach back that far.
 func (q *Queue) resumePoint() (after uint64, ok bool) {
 	q.pool.mu.Lock()
 	defer q.pool.mu.Unlock()

@@ -42,7 +42,7 @@ type Issuer struct {
 	certificate tls.Certificate
 
 	mu   sync.Mutex
-	keys []jose.JSONWebKey // the last one signs
+	keys []jose.JSONWebKey // the last key is used to sign tokens
 }
 
 // New returns an issuer with one ES256 key. Its URL has the form https://host or https://host:port.
