@@ -9,12 +9,12 @@ const connection = document.getElementById("connection");
 const pause = document.getElementById("pause");
 
 let source = null; // the open stream
-let timer = 0; // notices silence, or connects again
+let timer = 0; // the pending silence timeout or reconnection
 let paused = false;
 let updated = new Date();
 
-// patchChildren makes the children of an element equal to those of another one. It keeps the nodes that it can, so
-// that the focus, a scroll position and the place of a screen reader stay where they are.
+// patchChildren makes the children of an element equal to those of another one. It reuses existing nodes where
+// possible, to preserve the focus, scroll positions and a screen reader's position.
 function patchChildren(parent, model) {
   const wanted = new Set(Array.from(model.children, (child) => child.id));
   const byID = new Map();
@@ -48,7 +48,7 @@ function patchNode(node, model) {
     return;
   }
   for (const name of node.getAttributeNames()) {
-    if (!model.hasAttribute(name) && name !== "open") node.removeAttribute(name); // the user opens details
+    if (!model.hasAttribute(name) && name !== "open") node.removeAttribute(name); // keep <details> elements that the user has opened
   }
   for (const { name, value } of model.attributes) {
     if (node.getAttribute(name) !== value) node.setAttribute(name, value);
@@ -58,13 +58,14 @@ function patchNode(node, model) {
 
 function update(html) {
   const model = document.createElement("template");
-  model.innerHTML = html; // the node has escaped the texts of clients
+  model.innerHTML = html; // safe: the server has escaped all client-supplied text
   const focused = document.activeElement;
   patchChildren(live, model.content);
   if (focused !== document.activeElement && focused?.isConnected) focused.focus({ preventScroll: true }); // its row has moved
 }
 
-// show says whether the page is up to date. The text changes only with the state, because screen readers read it out.
+// show displays whether the page is up to date. The text changes only when the state does, because screen readers
+// announce each change.
 function show(state, text) {
   document.body.dataset.live = state;
   if (connection.textContent !== text) connection.textContent = text;
@@ -97,7 +98,7 @@ function heard() {
   timer = setTimeout(lost, silenceLimit);
 }
 
-// connect opens the stream if somebody looks at the page, and otherwise closes it, so that it costs the node nothing.
+// connect opens the stream if the page is visible. Otherwise, it closes the stream to avoid load on the node.
 function connect() {
   disconnect();
   if (paused || document.hidden) {
