@@ -60,8 +60,9 @@ func writeAndClose(f *os.File, data []byte) error {
 func MakeDir(dir string) error {
 	parent := filepath.Dir(filepath.Clean(dir))
 	if _, err := os.Stat(dir); err == nil {
-		// The process that created dir may have crashed before syncing the parent, so sync it now. Only I/O
-		// errors are reported. Any other error, such as an unreadable parent, means that the user created dir.
+		// The process that created dir may have crashed before syncing the parent, so sync the parent now. Report
+		// only I/O errors. Any other error, such as an unreadable parent, means that dir was created by the user
+		// and not by this function.
 		if err := SyncDir(parent); errors.Is(err, syscall.EIO) {
 			return err
 		}

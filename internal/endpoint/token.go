@@ -41,8 +41,8 @@ func (s TokenSource) GetRequestMetadata(ctx context.Context, audience ...string)
 // GetRequestMetadata performs its own check, which exempts loopback addresses.
 func (TokenSource) RequireTransportSecurity() bool { return false }
 
-// toLoopback reports whether a call is addressed to this machine. The audience argument comes from gRPC, which passes
-// the call's URL as its only element.
+// toLoopback reports whether a call is addressed to this machine. The audience argument comes from gRPC, and its only
+// element is the call's URL.
 func toLoopback(audience []string) bool {
 	if len(audience) != 1 {
 		return false
@@ -74,7 +74,8 @@ func TokenFromVariable(value string) (TokenSource, error) {
 //
 // The source falls back on the last valid token, because the file might briefly disappear during rotation.
 func TokenFromFile(path string) (TokenSource, error) {
-	if strings.HasPrefix(path, "eyJ") && strings.Contains(path, ".eyJ") { // path is a JWT, which a file error would reveal
+	// If path is actually a JWT, do not try to open it, because the error message would reveal the token.
+	if strings.HasPrefix(path, "eyJ") && strings.Contains(path, ".eyJ") {
 		return nil, errors.New("got a token instead of a file name; pass it in " + EnvToken)
 	}
 	first, err := readToken(path)

@@ -7,7 +7,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// staleKeysAge is the age at which an issuer's keys have missed three refreshes. The CoorddIssuerKeysOld
+// staleKeysAge is the age that an issuer's keys reach after three missed refreshes. The CoorddIssuerKeysOld
 // alert uses the same threshold.
 const staleKeysAge = 15 * time.Minute
 

@@ -15,15 +15,17 @@ const (
 type queue struct {
 	reportDropped func(lines int64) error
 
-	mu         sync.Mutex
-	lines      []func() error
-	idle       chan struct{} // closed when the run goroutine exits; nil while it is not running
-	stalled    bool          // a caller timed out or the queue overflowed; callers do not wait until the queue drains
+	mu    sync.Mutex
+	lines []func() error
+	idle  chan struct{} // closed when the run goroutine exits; nil while it is not running
+	// The stalled flag is set when a caller times out or the queue overflows. Callers then return without waiting
+	// for their lines to be written. The flag is cleared when the queue has drained.
+	stalled    bool
 	dropped    int64
 	unreported int64 // dropped lines that have not been reported yet
 }
 
-// add queues a call to write, or drops it if the queue is full.
+// add queues the given write function. If the queue is full, the function is dropped instead.
 func (q *queue) add(write func() error) {
 	written := make(chan struct{})
 	q.mu.Lock()

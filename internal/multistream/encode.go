@@ -144,8 +144,8 @@ func appendBool(b []byte, key uint64, v bool) []byte {
 	return appendUint(b, key, protowire.EncodeBool(v))
 }
 
-// begin appends the key of a nested message, and reserves one byte for its length. start is the offset of the
-// nested message's content.
+// begin appends the key of a nested message, and reserves one byte for the message's length. It also returns the
+// offset at which the message's content starts.
 func begin(b []byte, key uint64) (_ []byte, start int) {
 	b = append(protowire.AppendVarint(b, key), 0)
 	return b, len(b)

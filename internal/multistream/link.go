@@ -21,8 +21,8 @@ const (
 	// message sent may exceed the window.
 	windowBytes = 1 << 20
 
-	// batchBytes is the maximum size of a batch of parts. A larger part is sent in a batch of its own, so that gRPC's
-	// message size limits need no extra room for the parts of other streams.
+	// batchBytes is the maximum size of a batch of parts. A part that exceeds this size is sent in its own batch, so
+	// that gRPC's message size limits need no extra room for the parts of other streams.
 	batchBytes = 256 << 10
 
 	// maxQueueBytes limits the bytes that all streams together may queue. When it is reached, senders wait

@@ -30,14 +30,16 @@ type Stream struct {
 	woken atomic.Bool // the stream is in link.ready
 
 	// The following fields are guarded by link.mu.
-	inbox     [][]byte    // messages that have been received but not read
-	consumed  int64       // bytes that have been read but not yet acknowledged to the other end
-	held      int64       // bytes that have been received but not yet acknowledged
-	credit    int64       // bytes that may still be sent
-	finished  bool        // the other end has finished sending
-	err       error       // why the stream ended; nil while it is open
-	receive   func() bool // the ReceiveWith callback, or nil
-	receiving bool        // the receive callback is running or about to; if a callback is set but idle, the inbox is empty
+	inbox    [][]byte    // messages that have been received but not read
+	consumed int64       // bytes that have been read but not yet acknowledged to the other end
+	held     int64       // bytes that have been received but not yet acknowledged
+	credit   int64       // bytes that may still be sent
+	finished bool        // the other end has finished sending
+	err      error       // why the stream ended; nil while it is open
+	receive  func() bool // the ReceiveWith callback, or nil
+	// The receiving flag is set while the receive callback is running or about to run. If there is a callback and
+	// the flag is not set, the inbox is empty.
+	receiving bool
 	send      func() bool // the SendWith callback, or nil
 	sending   bool        // the send callback is running
 	starved   bool        // the send callback must be called when credit is available again

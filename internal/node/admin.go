@@ -25,7 +25,7 @@ type httpServer struct {
 	serving sync.WaitGroup
 }
 
-// openAdmin serves the admin port. It uses TLS if the client port does. pages may be nil.
+// openAdmin serves the admin port. It uses TLS if the client port does. The pages argument may be nil.
 func (n *Node) openAdmin(handler http.Handler, pages *console.Console) *httpServer {
 	handler = withConsole(pages, handler)
 	l := n.ports.Admin
@@ -72,8 +72,8 @@ func (a *httpServer) close() error {
 	return nil
 }
 
-// adminHandler serves /livez, /readyz, /metrics, the JSON API under /v1/, and Go's profiles if --pprof is set.
-// access is used only with --metrics-auth.
+// adminHandler serves /livez, /readyz, /metrics and the JSON API under /v1/. If --pprof is set, it also serves Go's
+// profiles. The access argument is used only if --metrics-auth is set.
 //
 // /livez and /readyz follow the Kubernetes conventions. A process is alive if it responds at all. A stricter
 // liveness check would make a supervisor restart nodes whose problems a restart cannot fix.

@@ -21,8 +21,8 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// maxFullStacks is the largest number of goroutines for which each stack is dumped individually, with its wait
-// time. Such a dump stops the world, and the pause grows with the number of goroutines.
+// maxFullStacks is the maximum number of goroutines in a full stack dump, which lists each goroutine separately with
+// its wait time. A full dump stops the world, and the pause grows with the number of goroutines.
 const maxFullStacks = 10_000
 
 // debugFiles returns the function that CollectDebug calls to add diagnostic files about this process and its

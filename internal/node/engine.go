@@ -100,9 +100,10 @@ func dirExists(dir string) bool {
 	return err == nil
 }
 
-// resetIfDamaged returns the error that the node exits with. If failure shows that the node's data cannot be
-// trusted, resetIfDamaged gives the data directory a new identity. On the next start, the new node replaces
-// this one. A node with damaged data must not vote, and the other members have every acknowledged entry.
+// resetIfDamaged returns the error that the node exits with. If the given failure shows that the node's data cannot
+// be trusted, resetIfDamaged also gives the data directory a new identity. On the next start, the node rejoins under
+// that identity and replaces its old one. The reset is necessary because a node with damaged data must not vote. It is
+// safe because the other members have every acknowledged entry.
 //
 // There are two exceptions. Data in a newer format is intact, and only needs a newer coordd. With etcd, the
 // data directory does not contain the state machine's state, so the node only has to replay the log.

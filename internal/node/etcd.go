@@ -26,7 +26,7 @@ const (
 	etcdTimeout       = 3 * time.Second // limits one attempt to reach etcd at startup
 	etcdRetryInterval = time.Second
 
-	// externalEtcdTimeout limits each step of joining an external etcd. It includes a login, which is slow
+	// externalEtcdTimeout limits each step of joining an external etcd. It allows time for a login, which is slow
 	// when etcd has many passwords to check after a restart.
 	externalEtcdTimeout = 10 * time.Second
 
@@ -153,9 +153,10 @@ func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdclient.Client) e
 	return n.identity.Adopt(cluster)
 }
 
-// checkEtcdCompaction checks that etcd's history will be compacted. If it will not, an existing member only logs a
-// warning, so that it can always restart. If etcd has never compacted, a new node that joins an existing cluster also
-// only logs a warning, because the first compaction may not be due yet.
+// checkEtcdCompaction returns an error unless etcd's history will be compacted. In two cases, it only logs a warning:
+//
+//   - This node is already a member. A member must always be able to restart.
+//   - etcd has never compacted, and this node is joining an existing cluster. The first compaction may not be due yet.
 func (n *Node) checkEtcdCompaction(ctx context.Context, client *clientv3.Client, logExists bool) error {
 	check := etcdlog.CheckCompaction
 	if n.cfg.Etcd.Compact {

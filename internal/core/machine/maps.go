@@ -48,9 +48,9 @@ func (m *Machine) applyMapOp(id core.ID, on core.Object, op *table.Op) {
 	}
 }
 
-// answerRead responds to a Load or a Range. The result is normally not stored, because the client can
-// retry the read. If the session has no stream, however, the value returned by Load is stored. A
-// retried Range in such a session returns Over, so that the response is not mistaken for an empty map.
+// answerRead responds to a Load or a Range. The result is normally not stored, because the client can retry the read.
+// A session without a stream is the exception: the result of a Load is stored, and Over is stored for a Range. A
+// retried Range thus returns Over, rather than a result without entries that would look like an empty map.
 func (m *Machine) answerRead(id core.ID, verb table.Verb, k session.StoredResult, entries *Entries) {
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),

@@ -119,12 +119,12 @@ func (m *Machine) afterRelease(id core.ID, a core.Arm, h *session.Hold, why Endi
 	}
 }
 
-// A releaseInfo describes the last hold on an object that was released in the current log entry. It is
-// used to tell the object's next holder which hold it was waiting for.
+// A releaseInfo describes the most recent release of an object in the current log entry. It is used to tell the
+// object's next holder which hold it was waiting for.
 type releaseInfo struct {
 	trace    string // the released hold's trace context
 	revision uint64 // revision of the release
-	ticket   uint64 // last ticket at that time; waiters with later tickets did not wait for the hold
+	ticket   uint64 // last ticket issued before the release; waiters with later tickets did not wait for the hold
 }
 
 // recordRelease saves the trace context of a released hold, so that traceWaitedFor can report it to

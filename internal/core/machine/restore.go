@@ -257,8 +257,8 @@ func (m *Machine) finishRestore(c *RestoreFinish) RestoreResult {
 	if from.cluster == "" {
 		return RestoreResult{Code: RestoreDamaged, Reason: "it was taken before the cluster had an id"}
 	}
-	// Reject a newer backup even if this node can read it. Nodes that support only the cluster's version
-	// cannot, and all nodes must compute the same result.
+	// Reject a backup that is newer than the cluster's version, even if this node can read it. Other nodes might
+	// not be able to read it, and all nodes must compute the same result.
 	if from.version > m.version {
 		return RestoreResult{Code: RestoreDamaged, Reason: "its version is newer than the one that this cluster uses"}
 	}
@@ -338,7 +338,7 @@ func (m *Machine) endAllSessions() (ended int64) {
 
 // takeOver adopts the objects from a backup, whose sessions must already have ended. The cluster keeps its
 // own ID, clock and index. It also keeps its own ended sessions, whose clients may still ask for results.
-// Every counter continues from at least the higher of the cluster's and the backup's value. The now
+// Afterwards, every counter is at least as high as it was in the cluster and in the backup. The now
 // argument is the wall-clock time in Unix milliseconds.
 func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 	numbers := now << numberShift

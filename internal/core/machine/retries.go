@@ -109,7 +109,8 @@ func (m *Machine) redrive(id core.ID, on, from core.Object, n int64) {
 	m.channelChanged(on, false)
 	m.channelChanged(from, false)
 	if name := m.Traits(on).Policy.DeadLetter; name != "" {
-		// The first set-aside dead letter may now be a smaller one, which might fit in the dead-letter channel.
+		// The redrive may have removed a set-aside dead letter that was too large for the dead-letter channel. The
+		// next one might fit.
 		m.markChanged(channel.Named(name))
 	}
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: value})

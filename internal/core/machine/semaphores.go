@@ -167,8 +167,8 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: value})
 }
 
-// heldShards returns how many shards are held or in their lock-delay, if the given object is a shard set's
-// semaphore (rule E13).
+// heldShards returns how many shards of a shard set are held or in their lock-delay (rule E13). The given object
+// is the set's semaphore. For any other object, heldShards returns 0.
 func (m *Machine) heldShards(on core.Object) (held int64) {
 	if on.Kind != core.Semaphore || m.version < core.VersionOfShardGuard {
 		return 0

@@ -32,7 +32,7 @@ func (m *Machine) tooManyCalls(id core.ID, limit int32) bool {
 	return false
 }
 
-// maxCallsForResult returns the limit on open calls for a call that neither waits nor acquires a hold.
+// maxCallsForResult returns the open-call limit that applies to a call that neither waits nor acquires a hold.
 func (m *Machine) maxCallsForResult() int32 {
 	if m.version < core.VersionOfExactLimits {
 		return session.MaxOpenCalls
@@ -40,7 +40,7 @@ func (m *Machine) maxCallsForResult() int32 {
 	return session.MaxCallsForResult
 }
 
-// maxCallsForDelete returns the limit on open calls for a call that deletes something (rule H1).
+// maxCallsForDelete returns the open-call limit that applies to a call that deletes something (rule H1).
 func (m *Machine) maxCallsForDelete() int32 {
 	if m.version < core.VersionOfQuotas {
 		return session.MaxOpenCalls
@@ -48,7 +48,7 @@ func (m *Machine) maxCallsForDelete() int32 {
 	return 2 * session.MaxOpenCalls
 }
 
-// acquiresHold reports whether committing an arm that is ready creates a hold.
+// acquiresHold reports whether granting the given arm would create a hold. The arm must be ready to proceed.
 func (m *Machine) acquiresHold(a *core.Arm) bool {
 	return AllowedInLockAll(a.On.Kind) || a.Ack || a.On.Kind == core.Once && !m.exists(a.On)
 }
@@ -75,7 +75,8 @@ func (m *Machine) needsResultSpace(v table.Verb) bool {
 	return m.version < core.VersionOfExactLimits
 }
 
-// cannotReceive reports whether an arm is a receive that the session's data limit leaves no room for.
+// cannotReceive reports whether an arm is a receive that must be rejected because the session has reached its
+// data limit.
 func (m *Machine) cannotReceive(s core.SessionID, a *core.Arm) bool {
 	switch {
 	case !receives(*a):

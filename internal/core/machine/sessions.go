@@ -154,10 +154,10 @@ type listedSeqs struct {
 
 // holdsToResume yields a session's active holds.
 //
-// Scanning all of a session's holds is expensive, because even released holds are retained until their
-// minimum hold time elapses. If a log entry contains several Attach commands for one session, only the
-// first does a full scan (rule H4). Since that Attach releases every hold that it does not list, the
-// next one only needs to check the listed calls and any newer calls.
+// Scanning all of a session's holds is expensive, because they include released holds whose minimum hold time
+// has not yet elapsed. If a log entry contains several Attach commands for one session, only the first does a
+// full scan (rule H4). Each Attach releases every hold that it does not list. The next Attach therefore only
+// needs to check the calls that the previous one listed, and any newer calls.
 func (m *Machine) holdsToResume(s core.SessionID, last core.Seq) iter.Seq2[core.ID, session.Hold] {
 	listed, ok := m.resumed[s]
 	if !ok {

@@ -93,7 +93,7 @@ func (m *Machine) dueIn(on core.Object) int64 {
 // updateTimer must be called after an object has changed.
 func (m *Machine) updateTimer(on core.Object) { m.timers.set(on, m.dueAt(on)) }
 
-// fireTimers fires up to MaxTimersPerEntry timers that are due, and marks the affected waiters.
+// fireTimers fires up to MaxTimersPerEntry timers that are due, and marks the affected waiters as runnable.
 func (m *Machine) fireTimers() {
 	for n := int64(0); n < MaxTimersPerEntry; n++ {
 		t := m.timers.next()

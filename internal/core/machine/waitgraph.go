@@ -152,7 +152,8 @@ func (s *graphBuilder) addCall(id core.ID, waits bool) {
 	s.graph.Calls = append(s.graph.Calls, c)
 }
 
-// expand adds a wait's blockers, and the waits that have promised to keep the blocking holds.
+// expand adds a wait's blockers to the graph. For each blocking hold, it also adds the waits whose callers have
+// promised to keep that hold.
 func (s *graphBuilder) expand(wait core.ID) {
 	edges, more := s.m.Blockers(wait)
 	s.graph.Cut = s.graph.Cut || more

@@ -44,8 +44,9 @@ type clientGraph struct {
 type graphClient struct {
 	firstWait, firstHold int32 // heads of the client's linked lists; only holds with mayBeKept set are linked
 	stuckWaits           int32
-	ownPermits           int64 // permits in the client's kept holds on the object that review is checking
-	ownHolds             int32 // number of the client's holds on that object, kept or not
+	// The following fields refer to the object that the review method is currently checking.
+	ownPermits int64 // permits that the client holds on the object and is assumed to keep
+	ownHolds   int32 // number of the client's holds on the object, whether or not it is assumed to keep them
 }
 
 type graphWait struct {
@@ -58,7 +59,7 @@ type graphWait struct {
 type graphArm struct {
 	permits       int64
 	queue         int32
-	ahead         int32 // the arm ahead in the queue that blocks this one, or none if holds block it
+	ahead         int32 // the earlier arm in the queue that blocks this arm; none if holds block this arm
 	shared, stuck bool
 }
 

@@ -181,7 +181,9 @@ func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
 // componentsOfSeveralClients reports which components contain waiting calls from two or more clients.
 func (g *cycleGraph) componentsOfSeveralClients() []bool {
 	several := make([]bool, len(g.component))
-	last := make([]int32, len(g.component)) // for each component, 1 plus the client index of the last wait seen
+	// For each component, last records the client of the most recently visited wait. It stores the client's index
+	// plus 1, so that 0 means that no wait has been visited.
+	last := make([]int32, len(g.component))
 	for wait := range int32(len(g.waits)) {
 		c, client := g.component[g.waitNode(wait)], g.waitInfo[wait].client+1
 		several[c] = several[c] || last[c] != 0 && last[c] != client

@@ -215,7 +215,7 @@ func (v view) objectsOfSession(s core.SessionID) (own sessionObjects) {
 	return own
 }
 
-// The held method returns the list of held objects that covers the given kind.
+// The held method returns the list that contains the session's held objects of the given kind.
 func (o *sessionObjects) held(kind core.Kind) []core.Object {
 	if kind == core.Lock {
 		return o.heldLocks

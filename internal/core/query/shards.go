@@ -28,7 +28,7 @@ type ShardCounts struct {
 
 // shardGroups tracks the shard sets in a search. Each set is collapsed into a single result.
 type shardGroups struct {
-	byName  map[string]*ShardCounts // worker counts are filled in later; never iterated over
+	byName  map[string]*ShardCounts // never iterated over; the worker counts in the values are filled in later
 	unowned []core.Object           // semaphores of the sets that have an unowned shard, in sorted order
 }
 

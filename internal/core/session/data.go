@@ -65,8 +65,8 @@ func (t *Table) removeData(id core.ID, data string) {
 	t.countUse(dataUse{data, id}, first.id, shared, -1)
 }
 
-// countUse updates the sizes and the ledger when a use is added (sign is 1) or removed (sign is -1). The
-// shared flag is set if the data has further uses, and the ID then identifies the first of them.
+// countUse updates the sizes and the ledger when use u is added (sign is 1) or removed (sign is -1). If the same
+// data has any uses besides u, then shared is true and the argument other identifies the first of those uses.
 func (t *Table) countUse(u dataUse, other core.ID, shared bool, sign int64) {
 	n := int64(len(u.data))
 	t.data.bytes += sign * n

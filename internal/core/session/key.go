@@ -61,8 +61,8 @@ func decodeKey(name string, d *wire.Decoder) *Key {
 	return k
 }
 
-// A keyIndex counts the key sessions, and indexes those that are places in a queue. It is derived from
-// their leases.
+// A keyIndex counts the key sessions, and indexes those that represent a place in a lock's queue. The keyIndex is
+// derived from the sessions' leases.
 type keyIndex struct {
 	n      int64
 	places cow.Index[placeKey, core.SessionID]

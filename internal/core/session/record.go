@@ -151,7 +151,7 @@ func decodeState(d *wire.Decoder) State {
 	}
 }
 
-// flagWaitOptions is set in a hold's encoded ArmIndex if it is followed by a group and a minimum
+// flagWaitOptions is set in a hold's encoded ArmIndex if the encoding continues with a group and a minimum
 // hold time.
 const flagWaitOptions = 1 << 16
 

@@ -8,8 +8,9 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// This file limits the data that sessions without a stream keep for retries (rule B10). A session's
-// "old data" is the data in all its results, except the result of its most recent call.
+// A session without a stream keeps the data of its results so that calls can be retried. This file limits the size
+// of that data (rule B10). A session's "old data" is the data in all its results, except the result of its most
+// recent call.
 
 const (
 	// The budget for old data is the cluster's quota.ResultBytes limit divided by DataBudgetDivisor.
@@ -64,8 +65,8 @@ func (t *Table) dropOldestData(s core.SessionID) {
 	t.countRequestData(s, a, -1)
 }
 
-// countRequestData updates the derived fields after an ended request has gained its data (sign is 1) or
-// lost it (sign is -1).
+// countRequestData updates the derived fields after data is added to an ended request (sign is 1) or removed from
+// it (sign is -1).
 func (t *Table) countRequestData(s core.SessionID, a RequestRecord, sign int64) {
 	if a.Data == "" {
 		return

@@ -21,10 +21,11 @@ const (
 	classLarge     class = iota + 1 // requests more than one permit or token; classKey.value is the amount
 	classCandidate                  // can receive a leadership transfer; classKey.value is the waiter's session
 	classJoint                      // has several arms, so that a deadlock can pass through it to another queue
-	classDemanding                  // accepts any capacity, but specifies a codec or needs a buffer (classKey.value 1)
+	classDemanding                  // accepts any capacity, but specifies a codec or needs a buffer
 )
 
-// A classKey sorts an object's waiters within a class by codec and value, and then by priority and ticket.
+// A classKey sorts an object's waiters within a class by codec and value, and then by priority and ticket. In
+// classDemanding, the value is 1 if the waiter needs a buffer, and 0 otherwise.
 type classKey struct {
 	class    class
 	object   core.Object
@@ -68,7 +69,7 @@ func (w *Waiter) classKeys(id core.ID) iter.Seq[classKey] {
 	}
 }
 
-// inClass yields an object's waiters in the given class whose value is at least from.
+// inClass yields an object's waiters in the given class. It skips those with classKey.value < from.
 func (q *Queues) inClass(c class, obj core.Object, from uint64) iter.Seq[core.ID] {
 	return func(yield func(core.ID) bool) {
 		for key, id := range q.classes.Scan(classKey{c, obj, "", from, math.MaxInt32, 0}) {

@@ -157,7 +157,8 @@ func (q *Queues) RestoreRounds(take func() (*wire.Decoder, error)) error {
 	})
 }
 
-// checkRounds verifies the group index, and that rounds increase with tickets within each group.
+// checkRounds verifies the group index. It also checks that, within each group, a waiter with a higher ticket is in
+// a later round.
 func (q *Queues) checkRounds() error {
 	rounds := map[member]Round{}
 	for _, w := range q.waiters.All() {

@@ -63,8 +63,8 @@ func (p *Port) classify(ctx context.Context, raw net.Conn) (c *conn, isHTTP bool
 	return c, isHTTP, errors.Join(err, raw.SetDeadline(time.Time{}))
 }
 
-// beginsHTTP1 reports whether first, which must have at least four bytes, starts with an HTTP method other
-// than the PRI of the HTTP/2 preface.
+// beginsHTTP1 reports whether the given bytes start with an HTTP method. The method PRI does not count, because it
+// begins the HTTP/2 preface. The caller must pass at least four bytes.
 func beginsHTTP1(first []byte) bool {
 	return first[0] >= 'A' && first[0] <= 'Z' && !bytes.HasPrefix(first, []byte("PRI "))
 }
@@ -86,8 +86,8 @@ func (c *conn) handshake(ctx context.Context, h *certs.Handshaker, conf *tls.Con
 }
 
 // peekRequest reports whether the first request of an HTTP/2 connection is something other than gRPC. If
-// no request arrives in time, it sends GOAWAY, so that the client reconnects when it has one. Guessing
-// instead could leave a connection to the wrong server in the client's pool.
+// no request arrives in time, it sends GOAWAY, so that the client reconnects when it has a request to send. If
+// peekRequest guessed the protocol instead, the client's pool could be left with a connection to the wrong server.
 //
 // Many clients send no request until they have received the server's settings, so peekRequest sends an
 // empty SETTINGS frame. It removes the client's acknowledgement from the bytes that are replayed, because

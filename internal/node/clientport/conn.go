@@ -72,8 +72,8 @@ func Configure(s *http.Server) {
 	})
 }
 
-// closeUnusedAtShutdown makes s close connections that have not sent a request when it shuts down. By
-// default, s closes only connections that are idle after a request.
+// closeUnusedAtShutdown changes the shutdown of s so that it also closes connections that have never sent a request.
+// By default, a shutdown closes only connections that are idle after a request.
 func closeUnusedAtShutdown(s *http.Server) {
 	var unused sync.Map // keys are net.Conn values
 	s.ConnState = func(c net.Conn, state http.ConnState) {

@@ -6,11 +6,14 @@ import "runtime"
 // goroutines. Handling that many requests takes a few milliseconds of CPU time.
 const readsPerTurn = 32
 
-// A gate keeps a burst of client requests out of Go's run queue, which has no priorities. If thousands of connections
-// became readable together, Raft's messages would otherwise wait for all of their requests, and the leader would lose its
-// term. Instead, the readers wait at the gate in FIFO order. They wait only while other goroutines are runnable.
+// A gate keeps a burst of client requests out of Go's run queue, which has no priorities. Without the gate, if
+// thousands of connections became readable at once, Raft's messages would wait behind all of those requests, and the
+// leader would lose its leadership. With the gate, the goroutines that read requests wait their turn in FIFO order.
+// They wait only while other goroutines are runnable.
 type gate struct {
-	passed chan uint // acts as a lock, and holds the number of calls to pass; empty while one is running
+	// The passed channel holds one value: the number of times that the pass method has been called. It also acts as
+	// a lock, because the method takes the value out while it runs.
+	passed chan uint
 }
 
 func newGate() gate {

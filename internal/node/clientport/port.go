@@ -101,7 +101,7 @@ func newQueue(addr net.Addr) *queue {
 	return &queue{addr: addr, next: make(chan accepted), closed: make(chan struct{})}
 }
 
-// put blocks until Accept receives a. It returns false if the queue is closed first.
+// put blocks until Accept receives the given value. It returns false if the queue is closed first.
 func (q *queue) put(a accepted) bool {
 	select {
 	case q.next <- a:

@@ -55,8 +55,8 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request, v *view) {
 	c.write(w, r, v, "signin")
 }
 
-// auditRefusal makes a call with a rejected token, so that the server audits it as it would for any other
-// client.
+// auditRefusal makes an API call with a token that the console has rejected. The server then rejects the token too,
+// and records the failure in the audit log, as it would for any other client.
 func (c *Console) auditRefusal(r *http.Request, token string) {
 	if c.cfg.Serving() != nil || token == "" {
 		return

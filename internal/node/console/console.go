@@ -127,8 +127,8 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
-	// The server drains the body before it responds, so rejected requests need the deadline too.
-	// httptest.ResponseRecorder does not support deadlines.
+	// Set the deadline before any request is rejected, because the server drains the body even of a rejected request.
+	// The error is ignored because httptest.ResponseRecorder does not support deadlines.
 	if r.ContentLength != 0 {
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(ioTimeout))
 	}

@@ -54,7 +54,8 @@ func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request, first *vie
 			pace.recordDuration(time.Since(began) - v.idle)
 		}
 		switch {
-		case first.User.Check() != nil: // check after loading, to send no data read after the credentials expired
+		// Check the credentials after loading the page, so that data read after they expired is never sent.
+		case first.User.Check() != nil:
 			_ = writeEvent(w, "end", nil)
 			return
 		case err != nil:
@@ -101,7 +102,8 @@ func writeEvent(w http.ResponseWriter, name string, data []byte) error {
 		event = append(event, '\n')
 	}
 	control := http.NewResponseController(w)
-	_ = control.SetWriteDeadline(time.Now().Add(ioTimeout)) // httptest.ResponseRecorder does not support deadlines
+	// The error is ignored because httptest.ResponseRecorder does not support deadlines.
+	_ = control.SetWriteDeadline(time.Now().Add(ioTimeout))
 	if _, err := w.Write(append(event, '\n')); err != nil {
 		return fmt.Errorf("send event: %w", err)
 	}

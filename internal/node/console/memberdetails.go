@@ -35,7 +35,8 @@ func (r *memberRow) setDetails(d *coordv1.MemberDetails) {
 	}
 }
 
-// certificateDetail describes the certificate that expires first, preferring those that are overdue.
+// certificateDetail describes the certificate that expires first. If any certificates are overdue for renewal, it
+// chooses among those only.
 func certificateDetail(all []*coordv1.CertificateStatus) (d detail) {
 	if len(all) == 0 {
 		return detail{Text: "no TLS", Class: "remark"}

@@ -53,7 +53,7 @@ func (c *Console) loadObjects(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	const maxWarnings = 3 // the usage page shows the rest, and any error
+	const maxWarnings = 3 // the usage page shows any further warnings, and reports errors from GetUsage
 	usage, _ := coordv1.NewUsageServiceClient(c.cfg.Conn).GetUsage(ctx, &coordv1.GetUsageRequest{Stale: true})
 	list.Warnings = warningsOf(usage)[:min(len(usage.GetWarnings()), maxWarnings)]
 	graph, err := c.overview.GetContention(ctx, &coordv1.GetContentionRequest{Kind: v.scope.kind, Prefix: v.scope.prefix})

@@ -69,9 +69,9 @@ func (v *view) readableParts(s scope) []scope {
 	return parts
 }
 
-// chooseScope returns the scope for a list of the given kind, or of the kind in the query if none is given.
-// If the user may list only one part of that scope, it returns that part. If the user may list nothing, the
-// server rejects the request.
+// chooseScope returns the scope for a list of the given kind. If the kind is unspecified, it uses the kind in the URL's
+// query. If the user may list only one part of the scope, chooseScope returns that part. If the user may list nothing,
+// it returns the whole scope and leaves it to the server to reject the request.
 func (v *view) chooseScope(kind coordv1.Kind) (s scope, err error) {
 	s = scope{kind, strings.TrimSuffix(v.input.Get("prefix"), "*")} // users copy patterns such as "jobs/*" from permission rules
 	if kind == coordv1.Kind_KIND_UNSPECIFIED {

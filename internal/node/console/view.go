@@ -37,7 +37,7 @@ type view struct {
 	rights *rights.Rights // nil allows everything
 	path   string
 	input  url.Values // the URL's query parameters, which identify what the page is about
-	form   url.Values // the POST body; kept apart from input, so that a link cannot make the user's choices
+	form   url.Values // the POST body; separate from input, so that a crafted link cannot set form fields
 	from   string     // address of the browser
 	menu   string
 	idle   time.Duration // time spent waiting for other nodes, which does not count as the cost of an update
@@ -211,7 +211,7 @@ type pager struct {
 	IDPrefix                    string // keeps the HTML ids unique if a page has a second pager
 }
 
-// newPager returns the pager for a list of total rows, or nil if they all are on this page.
+// newPager returns the pager for a list with the given total number of rows, or nil if all rows are on this page.
 func (v *view) newPager(offset int32, rows int, total int64) *pager {
 	return v.newPagerOf("page", offset, rows, total)
 }

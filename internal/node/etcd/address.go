@@ -10,9 +10,10 @@ import (
 // updateAddressAsLeader corrects this member's address in the configuration each time the member becomes etcd's
 // leader. It runs until ctx is cancelled.
 //
-// Usually coordd's leader updates the address of a node that has moved, but the node may win etcd's election first.
-// Its followers then cannot open streams to it, so it needs one HTTP request for each message. On a slow network,
-// those requests cannot even keep up with the heartbeats, and coordd would never elect a leader.
+// Usually, coordd's leader updates the address of a node that has moved. However, the moved node may become etcd's
+// leader before that happens. Its followers then cannot open streams to it, so it must send each message in a separate
+// HTTP request. On a slow network, those requests cannot even keep up with the heartbeats, and coordd would never
+// elect a leader.
 func (m *Member) updateAddressAsLeader(ctx context.Context) {
 	self := m.cfg.Members[slices.IndexFunc(m.cfg.Members, func(n raftstore.Member) bool { return n.ID == m.cfg.NodeID })]
 	for {

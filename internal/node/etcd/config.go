@@ -37,8 +37,8 @@ const (
 	// would grow to several gigabytes.
 	snapshotCount = 2_000
 
-	// etcd keeps its most recent entries in memory, and must send its whole database to a member that is
-	// further behind. It limits the number of these entries, but not their size, and can exceed the limit by up
+	// etcd keeps its most recent entries in memory. If a member needs older entries, etcd must send it the whole
+	// database. etcd limits the number of entries in memory, but not their size, and it can exceed the limit by up
 	// to trimInterval entries.
 	trimInterval  = 100
 	minLogEntries = 200

@@ -67,8 +67,9 @@ func (m *Member) probe(ctx context.Context, node raftstore.Member) (roundTrip ti
 	}
 }
 
-// campaignAgainst makes Raft forget the leader, and then campaigns unless another voter has won in the meantime. It
-// campaigns only once, because a second attempt would abort an election that is waiting for a slow disk.
+// campaignAgainst makes Raft forget the dead leader, waits for this member's turn, and then campaigns. It does not
+// campaign if another voter has won the election during the wait. It campaigns only once, because a second attempt
+// would abort an election that is waiting for a slow disk.
 func (m *Member) campaignAgainst(ctx context.Context, dead types.ID, stagger time.Duration) {
 	s := m.etcd()
 	var voters []types.ID

@@ -11,14 +11,15 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// After sending a snapshot, etcd's leader stops replicating to the member until it gets a response, and the
-// request has no timeout. If the member loses power first, only a TCP keepalive would fail the request, 30 s later.
+// After sending a snapshot to a member, etcd's leader stops replicating to that member until it gets a response. The
+// request has no timeout. If the member loses power before it responds, the request fails only 30 s later, when a TCP
+// keepalive detects the dead connection.
 //
-// The leader therefore abandons the snapshot as soon as it sees that the member has restarted. A timeout or a
-// reopened stream would be the wrong signal, because the leader would then resend large snapshots over slow links.
+// The leader therefore abandons the snapshot as soon as it sees that the member has restarted. It does not abandon the
+// snapshot after a timeout or when a stream is reopened, because it would then resend large snapshots over slow links.
 //
-// Every Raft request carries its sender's advertised URL, so a member puts a random incarnation ID in that URL's
-// password. The URLs in the cluster's configuration are not affected.
+// To make its restarts visible, a member puts a random incarnation ID in the password of its advertised URL, which is
+// included in every Raft request that it sends. The URLs in the cluster's configuration are not affected.
 
 // advertisedURL returns the URL that identifies this incarnation of the member.
 func (c Config) advertisedURL(self raftstore.Member) string {

@@ -9,14 +9,15 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// To join a cluster, etcd fetches the member list from the first peer that responds, and adopts the id of the
-// member that has its own address. It ignores the node ids in the URLs. If that peer has missed the replacement
-// of a wiped node, the node would take its old member id, although it has lost that member's log and vote.
+// To join a cluster, etcd fetches the member list from the first peer that responds. It finds its own address in that
+// list and adopts the corresponding member id, ignoring the node ids in the URLs. This is unsafe when a wiped node
+// rejoins. If the peer does not know yet that the node's old member was replaced, the node would adopt its old member
+// id, although it has lost that member's log and vote.
 //
 // A joining member therefore tells its peers which nodes it expects, and a peer with a different list rejects
-// the request. The only part of the request that we control is the URL's password, which net/http sends as
-// basic authentication. etcd replaces these URLs with the real ones as it catches up. Releases up to 0.3.0
-// neither send nor check the list.
+// the request. The list is sent as the password in each peer's URL, because that is the only part of the request that
+// we control. Package net/http sends the password as basic authentication. etcd replaces these URLs with the real ones
+// as it catches up. Releases up to 0.3.0 neither send nor check the list.
 
 // initialURL returns the URL at which this member first contacts m.
 func (c Config) initialURL(m raftstore.Member) string {

@@ -13,7 +13,7 @@ import (
 const (
 	// plotSize is the width and height of the coordinate system for a chart's lines. It must match the template.
 	plotSize = 1000
-	// minCovered is the shortest time that gives a meaningful rate.
+	// minCovered is the shortest period over which a meaningful rate can be computed.
 	minCovered = 5 * time.Second
 	// tableStep is the time that one row of the table covers.
 	tableStep = 5 * time.Minute

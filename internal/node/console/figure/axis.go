@@ -41,7 +41,7 @@ func timeTicks(span time.Duration) []tick {
 	return ticks
 }
 
-// durationStep returns the shortest round duration such that n steps cover span. It is at least a millisecond.
+// durationStep returns the shortest round duration d such that n*d >= span. The result is at least a millisecond.
 func durationStep(span time.Duration, n int) time.Duration {
 	const day = 24 * time.Hour
 	least := (span + time.Duration(n) - 1) / time.Duration(n)
@@ -63,7 +63,7 @@ func durationStep(span time.Duration, n int) time.Duration {
 	return (least + day - 1) / day * day
 }
 
-// numberStep returns the smallest round number such that n steps reach highest. A round number is 1, 2 or 5 times a
+// numberStep returns the smallest round number x such that n*x >= highest. A round number is 1, 2 or 5 times a
 // power of ten.
 func numberStep(highest float64, n int) float64 {
 	least := highest / float64(n)
@@ -110,8 +110,8 @@ func durationUnit() unit {
 	}
 }
 
-// axis returns the ticks for a vertical axis that starts at 0. top is the value of the last tick, and is at least
-// highest.
+// axis returns the ticks for a vertical axis that starts at 0 and extends at least to the given value. It also returns
+// the value of the last tick.
 func (u unit) axis(highest float64) (ticks []tick, top float64) {
 	step := u.step(highest)
 	steps := max(2, math.Ceil(highest/step))

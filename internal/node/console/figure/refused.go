@@ -76,8 +76,8 @@ func refusedCycle(waits []*coordv1.CycleWait, links Links) (*graph, []cycleWait)
 	return g, sentences
 }
 
-// blockingEdge returns the edge from the wanted object to next, the following client in the cycle. Its label explains
-// why that client blocks the object: it either holds the object or is ahead in the object's queue.
+// blockingEdge returns the edge from the wanted object to the next client in the cycle. The edge's label explains why
+// the object is unavailable: that client either holds the object or is ahead in the object's queue.
 func blockingEdge(wanted *coordv1.Ref, next *coordv1.CycleWait) *edge {
 	if wanted.GetName() == "" {
 		return &edge{Verb: "blocked by"}

@@ -155,7 +155,9 @@ func sortRow(row []*node, neighbours func(*node) []*node) {
 
 func crossings(rows [][]*node) int {
 	count := 0
-	var earlier []int // the lower columns of the edges that start to the left of the current node
+	// The earlier slice has one element for each downward edge that starts to the left of the current node. The
+	// element is the column in which that edge ends.
+	var earlier []int
 	for _, row := range rows {
 		earlier = earlier[:0]
 		for _, n := range row {

@@ -26,7 +26,8 @@ func runeWidth(r rune) int {
 	case r <= unicode.MaxASCII:
 		return asciiWidth(byte(r))
 	case unicode.Is(unicode.Mn, r):
-		return 20 // A combining mark has no width, but counting one limits how many marks a label can have.
+		// A combining mark has no width. Give it a small one anyway, to limit how many marks a label can have.
+		return 20
 	case unicode.IsSymbol(r):
 		return 130
 	}

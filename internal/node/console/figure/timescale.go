@@ -16,7 +16,9 @@ const (
 	// Widths in percent of a lane.
 	narrowHold = 1.0 // a linear scale is used if no hold would be narrower than this
 	breakWidth = 20.0
-	tickRoom   = 33.0 // minimum tick distance: on a phone, fits an edge label and half of the next label
+	// tickRoom is the minimum distance between ticks. On a phone, it leaves room for a whole label at the edge of the
+	// axis, plus half of the next label.
+	tickRoom = 33.0
 )
 
 // A timeScale maps an age to a position, as a percentage of a lane's width. It is linear, except that it may shorten a
@@ -74,8 +76,8 @@ func newTimeScale(bars []*bar) timeScale {
 	return scale
 }
 
-// longPeriods returns the periods between consecutive events that should be shortened, oldest first. events must be
-// sorted.
+// longPeriods returns the periods that should be shortened, oldest first. A period is the time between two consecutive
+// events. The events must be sorted.
 func longPeriods(events []time.Duration) []section {
 	var periods []section
 	for i := 1; i < len(events); i++ {
