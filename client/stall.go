@@ -23,8 +23,8 @@ type stallDetector struct {
 	timer        *time.Timer // calls check
 	timerRuns    bool
 	waitingSince time.Duration // 0 if no response is outstanding
-	lastSent     uint64        // seq
-	lastAnswered uint64        // seq
+	lastSent     uint64        // sequence number of the last operation sent
+	lastAnswered uint64        // sequence number of the last operation acknowledged
 	reported     bool          // a stall has been reported since the last frame
 }
 

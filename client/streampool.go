@@ -16,13 +16,12 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// A streamPool spreads a link's long-lived streams over enough connections that no call waits for
-// them.
+// A streamPool spreads a link's long-lived streams over several connections, so that they never block other calls.
 //
-// Proxies allow only about 100 concurrent streams per connection, and gRPC queues any further call,
-// even a lease renewal. Watches may therefore fill only a quarter of the link's own connection, and
-// session streams half of it. The rest go to overflow connections to the same address, which close
-// with their last stream. A node's limit is so high that direct connections need no overflow.
+// Proxies allow only about 100 concurrent streams per connection, and gRPC queues any further call, even a lease
+// renewal. Watches may therefore use only a quarter of the stream limit of the link's own connection, and session
+// streams only half. Additional streams use overflow connections to the same address. An overflow connection closes
+// when its last stream ends. A node's own limit is so high that direct connections never overflow.
 type streamPool struct {
 	limit streamLimit // of the link's own connection
 
@@ -41,7 +40,7 @@ func (l *link) streamInterceptor(ctx context.Context, desc *grpc.StreamDesc, _ *
 	}
 	context.AfterFunc(ctx, func() { l.streams.release(l, carrier) })
 	stream, err := open(l.withCluster(ctx, method), desc, carrier.cc, method, opts...)
-	if carrier != l && status.Code(err) == codes.Unavailable { // that code would end the route
+	if carrier != l && status.Code(err) == codes.Unavailable { // returning Unavailable would end the route
 		return nil, status.Errorf(codes.ResourceExhausted, "open another connection to %s: %v", l.addr, carrier.fault(err))
 	}
 	return stream, err
@@ -73,7 +72,7 @@ func (p *streamPool) reserve(owner *link, method string) (*link, error) {
 	return l, err
 }
 
-// hasRoomForPoll reports whether a long poll leaves a stream for other calls.
+// hasRoomForPoll reports whether the stream limit is high enough for a long poll to run without blocking other calls.
 func (p *streamPool) hasRoomForPoll() bool { return p.limit.get() > 2 }
 
 // release undoes reserve.

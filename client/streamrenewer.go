@@ -7,9 +7,9 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// A streamRenewer renews a lease on its session's stream. That costs both sides about half as much as a Renew call,
-// which adds up in a fleet of mostly idle clients. Renewals never wait for a stream: if the session has none, or its
-// stream is busy, they use Renew.
+// A streamRenewer renews a lease on its session's stream. This costs the client and the server about half as much as
+// a Renew call, and the saving is significant in a fleet of mostly idle clients. Renewals never wait for a stream: if
+// the session has no stream, or its stream is busy, the client calls Renew instead.
 type streamRenewer struct {
 	session uint64
 	route   *route
@@ -20,7 +20,8 @@ type streamRenewer struct {
 	pending atomic.Pointer[chan coordv1.Renewal] // receives the outstanding response
 }
 
-// reserve returns the channel for the response to a renewal on the route r, or nil if the stream is unfit for it.
+// reserve prepares a renewal on the route r, and returns the channel that receives the response. It returns nil if
+// the stream cannot be used for this renewal.
 func (n *streamRenewer) reserve(r *route, session uint64) <-chan coordv1.Renewal {
 	if n == nil || n.route != r || n.session != session || n.busy.Swap(false) {
 		return nil

@@ -20,8 +20,8 @@ const (
 	// probeInterval is how long a connection with open streams can be idle before it is checked.
 	probeInterval = 10 * time.Second
 
-	// doubtTimeout is how long a link can be silent if a load balancer or NAT gateway might have forgotten
-	// the connection, for example while the process was frozen on a serverless platform.
+	// doubtTimeout is how long the client waits for a response on a connection that a load balancer or NAT gateway
+	// might have dropped. That can happen, for example, while the process is frozen on a serverless platform.
 	doubtTimeout = 100 * time.Millisecond
 
 	// minSpareDelay is the initial backoff between spare links. It doubles up to four times.
@@ -33,11 +33,11 @@ type target struct {
 	addr       string
 	endpoint   bool                    // configured rather than discovered
 	last       *coordv1.StatusResponse // from the node that last responded, or nil
-	advertised string                  // its client address, if it is a member and does not share that address
+	advertised string                  // the node's client address, if the node is a member and the address is unique
 
 	link      *link     // never nil; a closed link remains until it is redialled
 	due       bool      // probe or redial without backoff
-	unsure    bool      // what the link knows is out of date, so the search waits for its next probe
+	unsure    bool      // the link's information is stale, so the leader search waits for the next probe
 	failing   time.Time // start of the current series of failures
 	rejected  time.Time // when a call last failed here
 	redialled time.Time // when a lost connection was last replaced, or a spare was dialled
@@ -63,7 +63,8 @@ func (p *pool) connect(t *target) *link {
 	return l
 }
 
-// noteFailure records the failure of something that had worked since the given time.
+// noteFailure records that a link or call to t has failed after working since the given time. If it worked for at
+// least stableAfter, a new series of failures begins, which resets the backoff.
 func (p *pool) noteFailure(t *target, workedSince time.Time) {
 	if p.now.Sub(workedSince) >= stableAfter {
 		t.failing = p.now
@@ -97,7 +98,7 @@ func (p *pool) isProbeDue(t *target) bool {
 	if p.inOutage() {
 		failing = later(failing, p.outageSince)
 	}
-	// A delay that is proportional to the duration of the failure grows exponentially.
+	// Each delay is proportional to how long the failure has lasted, which results in exponential backoff.
 	backoff := func(least, most time.Duration) time.Duration {
 		return t.jittered(min(max(least, l.checked.Sub(failing)/2), most))
 	}
@@ -105,23 +106,25 @@ func (p *pool) isProbeDue(t *target) bool {
 	case l.isOverdue() && l.overdue.After(l.checked) && p.elapsed(l.overdue, p.patience(l)), l.awaiting && p.isNewsOverdue(l):
 		return true
 	case routed && l.checked.Before(p.route.created) && p.route.created.After(p.own.found):
-		return p.elapsed(p.route.created, t.jittered(probeInterval+p.spread)) // ask a new leader for the members once it is less busy
+		// A new leader is busy at first, so wait before asking it for the member list.
+		return p.elapsed(p.route.created, t.jittered(probeInterval+p.spread))
 	case routed:
 		return p.elapsed(l.checked, membersInterval) || p.elapsed(l.activity.last(), probeInterval)
-	case l.awaiting && !t.unsure: // the node reports news by itself, unless the connection is dead
+	case l.awaiting && !t.unsure: // the node reports a new leader without being probed, unless the connection is dead
 		return p.inOutage() && p.elapsed(later(l.checked, p.outageSince), backoff(slowAfter, unresponsiveAfter)+2*p.patience(l))
 	case !p.inOutage() && l.isJoining() && p.isOwn(t):
 		return p.elapsed(l.checked, backoff(maxElectionDelay+p.patience(l), probeInterval))
 	case !p.inOutage():
 		return p.elapsed(l.checked, backoff(stableAfter, probeInterval))
-	case l.closed && p.leader.known: // the other nodes report if this one is elected
+	case l.closed && p.leader.known: // if this node is elected, the other nodes will report it
 		return p.elapsed(l.checked, backoff(maxRetryDelay/2, maxRetryDelay))
 	}
 	return p.elapsed(l.checked, backoff(4*minRetryDelay, maxRetryDelay))
 }
 
-// isNewsOverdue reports whether the leader has been silent or gone for so long that the follower at l should have reported
-// a new one, and the follower has shown no sign of life meanwhile.
+// isNewsOverdue reports whether the follower at l should have reported a new leader by now. This is the case if the
+// leader has been silent or gone for longer than an election takes, and the follower has also been silent for all of
+// that time.
 func (p *pool) isNewsOverdue(l *link) bool {
 	if r := p.route; r.isDirect() {
 		return l.activity.last().Before(r.link.asked) && p.silentFor(r.link, electionWait+p.patience(l))
@@ -148,7 +151,9 @@ func (p *pool) needsSpare(t *target) bool {
 	case !p.isBalanced(t): // another handshake would only lengthen the queue of a busy node
 		works := func(o *target) bool { return p.reachesLeader(o) && o.link.activity.last().After(l.asked) }
 		limit := unresponsiveAfter
-		if !p.leads(t) { // followers are less busy, and the lease leaves no time to wait for them too
+		// Followers are less busy, so they get a shorter timeout. The lease is too short to allow the full timeout
+		// for both the leader and the followers.
+		if !p.leads(t) {
 			limit = slowAfter
 		}
 		return p.silentFor(l, limit) && !slices.ContainsFunc(p.targets, works)
@@ -190,7 +195,7 @@ func (p *pool) isBalanced(t *target) bool {
 	switch {
 	case t.link.moved, !p.own.Matches(endpoint.ClusterOf(t.last)):
 		return true
-	case t.last == nil: // a longer list presumably names individual nodes
+	case t.last == nil: // a list of three or more endpoints presumably names individual nodes
 		return t.endpoint && len(p.endpoints) < 3
 	case t.advertised == t.addr:
 		return false
@@ -235,9 +240,9 @@ func (p *pool) resolveSpare(t *target) {
 	t.spare = nil
 }
 
-// dialHedged connects to addr. An unreachable node looks just like one behind a slow name server, so
-// the first attempt continues until ctx is done. During an outage, brief attempts run alongside it:
-// once the network recovers, they succeed sooner than one whose retransmissions have backed off.
+// dialHedged connects to addr. An unreachable node is indistinguishable from a slow DNS lookup, so the first attempt
+// continues until ctx is done. During an outage, dialHedged also makes short attempts in parallel. Once the network
+// recovers, a new attempt succeeds sooner than the first one, whose TCP retransmissions have backed off.
 func (p *pool) dialHedged(ctx context.Context, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -10,7 +10,10 @@ import (
 const (
 	maxClockInterval = time.Second           // maximum delay in detecting a clock jump
 	minClockJump     = 10 * time.Millisecond // smaller than any lease safety margin
-	minFreeze        = 15 * time.Second      // a shorter gap between two calls of detectFreeze is more likely a lack of CPU time
+
+	// minFreeze is the shortest gap between two calls of detectFreeze that counts as a freeze. A shorter gap is more
+	// likely caused by a lack of CPU time.
+	minFreeze = 15 * time.Second
 )
 
 // watchClock makes every session recheck its lease when the machine resumes from suspend. Timers alone
@@ -83,11 +86,11 @@ func (s *session) advance() { s.queueRenewal(s.protocol.Renew) }
 // renewNow queues a lease renewal ahead of schedule. The renewal shows other clients that this one is
 // alive, and its response reveals whether the session has been revoked.
 func (s *session) renewNow() {
-	s.renewing.Store(nil) // an earlier call is no substitute
+	s.renewing.Store(nil) // send a new renewal even if an earlier one is still in flight
 	s.queueRenewal(s.protocol.RenewNow)
 }
 
-// queueRenewal queues the lease that a method of the protocol returns, if any.
+// queueRenewal calls get, which is a method of the protocol. If get returns a lease, it is queued for renewal.
 func (s *session) queueRenewal(get func(now time.Duration) (clientsession.Lease, bool)) {
 	s.mu.Lock()
 	lease, renew := get(s.clock.now())

@@ -9,7 +9,7 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// initialVersion is the state machine version of a new cluster until the leader has reached every member.
+// initialVersion is the state machine version that a new cluster uses until its leader has contacted every member.
 const initialVersion = 1
 
 // errStillForming is transient, so long-running calls retry it.

@@ -9,13 +9,14 @@ import (
 	"sync"
 )
 
-// When a session ends, the cluster subtracts its unfinished tasks from the counter. The program might
-// still finish those tasks and call Done, which would then complete the tasks of another process. The
-// client therefore counts the tasks that it adds in each session, and does not send Done for lost ones.
+// When a session ends, the cluster subtracts its unfinished tasks from the counter. The program might still finish
+// those tasks and call Done, which would then complete the tasks of another process. The client therefore counts the
+// tasks that it adds in each session, and does not send Done for lost ones.
 //
-// The client's count is only an upper bound, because other processes can complete its tasks. After a
-// loss, it therefore ignores Done only for as many tasks as the cluster confirms, and only until Wait has
-// reported the loss. Ignoring a Done that is meant for another process's task would block Wait forever.
+// The client's count is only an upper bound, because other processes can complete its tasks. After losing a session,
+// the client therefore asks the cluster how many tasks were lost, and ignores at most that many Done calls. It stops
+// ignoring them once Wait has reported the loss. Ignoring a Done that is meant for another process's task would block
+// Wait forever.
 
 // A taskCount is the number of tasks that the client added with Add in one session and has not
 // completed itself.
@@ -115,9 +116,10 @@ func (wg *WaitGroup) completeTasks(ctx context.Context, op string, n int) error 
 	}
 }
 
-// checkLostTasks lowers the counts of earlier sessions to the number of tasks that the cluster subtracted.
-// It gives up on the history only if the current session outlives the attempt to read it. Otherwise an outage
-// is the likely cause, and checkLostTasks returns errSessionOver.
+// checkLostTasks lowers the task count of each earlier session to the number of tasks that the cluster subtracted. It
+// reads that number from the cluster's history. If the read fails and the current session has ended too, the likely
+// cause is an outage, so checkLostTasks returns errSessionOver. If the read fails while the session is still alive,
+// it logs a warning and continues without the history.
 func (wg *WaitGroup) checkLostTasks(ctx context.Context, op string, current *lease) error {
 	s := wg.session
 	for _, c := range s.tasks.lost(wg.ref.Name, current) {

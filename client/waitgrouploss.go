@@ -101,7 +101,7 @@ func (wg *WaitGroup) addTasks(ctx context.Context, op string, add func(in *lease
 		if err = add(in); errors.Is(err, errSessionOver) {
 			continue
 		}
-		// A call that saw the counter at zero before this Add must not end the round.
+		// Store a new round value, so that a call that saw a zero counter before this Add cannot end the round.
 		for last = s.rounds.get(name); last == nil || last.lease == in; last = s.rounds.get(name) {
 			if s.rounds.swap(name, last, &round{lease: in}) {
 				break
@@ -172,9 +172,9 @@ func (wg *WaitGroup) endRound(r *round, result error) error {
 	return nil
 }
 
-// The number of losses to request. A node returns only the loss of the given session, but older nodes
-// ignore the session and return the latest losses of all. After an outage, a whole fleet can call Done at
-// once, so Done requests few.
+// The number of loss records to request. A current node returns only the record for the given session. Older nodes
+// ignore the session filter and return the latest records of all sessions. Done requests only a few records, because
+// a whole fleet can call it at once after an outage.
 const (
 	maxHistory     = 1_000
 	historyForDone = 20

@@ -91,9 +91,9 @@ type watcher struct {
 	hasRevision bool   // whether revision is set; 0 is a valid revision
 	stopped     bool   // the user has stopped the loop
 
-	// onResponse is called for each response, before the watcher advances its revision. onHistoryLost
-	// is called if that revision is missing from the cluster's history, for example after a restore.
-	// An error from onResponse is subject to the error policy. One from onHistoryLost stops the watcher.
+	// onResponse is called for each response, before the watcher advances its revision. Its errors are subject to the
+	// error policy. onHistoryLost is called if the watcher's revision is missing from the cluster's history, for
+	// example after a restore. If it returns an error, the watcher stops.
 	onResponse    func(*coordv1.WatchResponse) error
 	onHistoryLost func() error
 	onRetry       func() // may be nil

@@ -34,7 +34,7 @@ type engineOption struct{ engine Engine }
 func (o engineOption) cluster(c *Cluster) { c.engine = o.engine }
 
 // commitTimeout is how often an idle leader sends the commit index to its followers. It is longer than the
-// hashicorp/raft default, which would triple the real time that a test needs to simulate an hour.
+// hashicorp/raft default. With the default, simulating an hour would take three times as much real time.
 const commitTimeout = 100 * time.Millisecond
 
 // raftEngine runs hashicorp/raft on in-memory disks.

@@ -204,7 +204,7 @@ func kindsAndNames(ctx context.Context, n *app.Nodes, before []string, prefix st
 	return slices.Concat(kinds, []string{"shards"}, names), err
 }
 
-// heldKindsAndLocks offers the kinds that have holders, and the names of locks.
+// heldKindsAndLocks offers the names of locks, and the kinds of objects that can be held.
 func heldKindsAndLocks(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error) {
 	names, err := objectsOf(coordv1.Kind_KIND_LOCK)(ctx, n, before, prefix)
 	for _, t := range app.ObjectResources() {

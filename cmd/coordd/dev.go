@@ -28,8 +28,8 @@ const (
 	devTries    = 100  // maximum number of port ranges to try for each node
 	devMaxNodes = 7
 
-	// devStallLimit is higher than the default, because all nodes are in one process and share a
-	// disk. If one of them stopped, no other could take over.
+	// devStallLimit is the disk stall limit. It is higher than the default, because all nodes run in one process and
+	// share a disk. If one node stopped because of a stall, no other node could take over.
 	devStallLimit = 10 * time.Second
 )
 
@@ -216,9 +216,9 @@ func devOpenPorts(ports *[]*node.Ports, port, tries int) (node.Config, int, erro
 	}
 }
 
-// devOpenRedis opens a node's Redis port and returns its address. It prefers the port after the admin
-// port, but accepts any free one. The address is not stored, and a conflict must not prevent the
-// cluster from starting.
+// devOpenRedis opens a node's Redis port and returns its address. It prefers the port after the admin port, but
+// accepts any free one, so that a port conflict cannot prevent the cluster from starting. The port may change between
+// runs, because the data directory does not store it.
 func devOpenRedis(ports *node.Ports) (address string, err error) {
 	next := 0
 	if admin, ok := ports.Admin.Addr().(*net.TCPAddr); ok {

@@ -9,7 +9,8 @@ import (
 	"coordd.dev/internal/cmdline/manpage"
 )
 
-// manCommand writes the manual pages for packages. It is hidden, because users read the pages with man.
+// manCommand returns the command that generates man pages for release packages. It is hidden, because users read the
+// pages with man(1).
 func manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "man DIR",

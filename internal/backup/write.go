@@ -78,8 +78,8 @@ func writePartial(path string, write func(io.Writer) error, verified io.Writer) 
 	return Inspect(io.TeeReader(f, verified))
 }
 
-// A syncingWriter syncs a file periodically while writing it. A single sync of several gigabytes could stall
-// the log of a node on the same disk for so long that the node exits.
+// A syncingWriter syncs a file periodically while writing it. If a node uses the same disk, a single sync of several
+// gigabytes could stall its log writes for so long that the node exits.
 type syncingWriter struct {
 	file     *os.File
 	unsynced int // bytes written since the last sync

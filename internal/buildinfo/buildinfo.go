@@ -60,7 +60,8 @@ func numbers(version string) []int {
 	return n
 }
 
-// commitSuffix returns the time and commit that end a pseudo-version, or "" if Go did not record the commit.
+// commitSuffix returns the suffix of a pseudo-version, which consists of the commit's time and hash. It returns "" if
+// Go did not record the commit.
 func commitSuffix(settings []debug.BuildSetting) string {
 	var committed, revision, dirty string
 	for _, s := range settings {

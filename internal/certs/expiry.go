@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// maxExpiryWarning is the longest time before a certificate's expiry at which its renewal can count as overdue.
+// maxExpiryWarning caps the warning period. A renewal is never considered overdue while the certificate has more than
+// this much time left.
 const maxExpiryWarning = 14 * 24 * time.Hour
 
 // A Validity is the validity period of the certificate that expires first in a chain.

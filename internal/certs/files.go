@@ -92,8 +92,8 @@ func readKeyPair(certFile, keyFile string) (tls.Certificate, []byte, error) {
 	return pair, encoded, err
 }
 
-// loadCAs reads a file of CA certificates. At least one of them must be valid now. It also returns
-// them as PEM, without the blocks that it skipped.
+// loadCAs reads a file of CA certificates, at least one of which must currently be valid. It returns the certificates
+// both as a pool and as PEM. The PEM omits any blocks that loadCAs skipped.
 func loadCAs(file string) (*x509.CertPool, []byte, error) {
 	data, err := input.ReadFile(file)
 	if err != nil {

@@ -40,7 +40,7 @@ type Source struct {
 	paths  Files // the same files, with absolute paths
 	logger *slog.Logger
 
-	validity atomic.Pointer[Validity] // validity of the current field's certificate; readable even while a slow disk blocks mu
+	validity atomic.Pointer[Validity] // validity of current.cert; readable even while a slow read holds mu
 
 	mu      sync.Mutex
 	infos   fileInfos // metadata of the files last read, even if they were unusable
@@ -83,7 +83,7 @@ func (s *Source) ServerConfig(auth tls.ClientAuthType, protocols ...string) *tls
 		MinVersion:             tls.VersionTLS13,
 		ClientAuth:             auth,
 		NextProtos:             protocols,
-		SessionTicketsDisabled: true, // a resumed session would ignore that a CA was removed
+		SessionTicketsDisabled: true, // a resumed session would still be accepted after its CA was removed
 	}
 	conf := base.Clone()
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -171,9 +171,10 @@ func (l loaded) chains(usage x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
 	return l.cert.Leaf.Verify(x509.VerifyOptions{Roots: l.cas, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
 }
 
-// findValidity returns the validity period of the certificate's chain. If the CA file does not verify the
-// certificate, findValidity considers only the certificate and, if the certificate file includes it, its issuer.
-// Clients might ignore the rest of that file, such as an expired cross-signature.
+// findValidity returns the validity period of the certificate's chain. If the certificate cannot be verified against
+// the CA file, findValidity considers only the certificate and its direct issuer, if the certificate file includes
+// the issuer. It skips the rest of the certificate file, such as an expired cross-signature, because clients might
+// ignore it too.
 func (l loaded) findValidity() Validity {
 	if l.cert == nil {
 		return Validity{}

@@ -111,8 +111,8 @@ func (c *debugCollector) receiveFiles(ctx context.Context, service coordv1.Clust
 	}
 }
 
-// clockDifference estimates how far the node's clock is ahead of the local clock. text is the node's
-// timestamp. The before and after arguments are the local times between which the node took it.
+// clockDifference estimates how far the node's clock is ahead of the local clock. The text argument is a timestamp
+// from the node, which was taken between the local times before and after.
 func clockDifference(text string, before, after time.Time) string {
 	at, err := time.Parse(time.RFC3339Nano+"\n", text)
 	if err != nil {

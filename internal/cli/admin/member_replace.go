@@ -75,8 +75,8 @@ func addReplacement(ctx context.Context, a *app.App, action, oldID, oldAddress, 
 	return requestAdd(ctx, a, action, address, "")
 }
 
-// findReplacement returns the member that runs at an address, and never adds one. It asks the leader, because the
-// address may be spelled differently in the member list.
+// findReplacement returns the member that runs at an address, without adding a new member. It asks the leader to
+// match the address to a member, because the member list may spell the address differently.
 func findReplacement(ctx context.Context, a *app.App, action, address string) (*coordv1.Member, error) {
 	members, err := fetchMembers(ctx, a, action)
 	if err != nil {

@@ -80,7 +80,7 @@ Exit codes:
 func showStatus(ctx context.Context, a *app.App, targets []string) error {
 	limit := a.ConnectTimeout()
 	if !a.TimeoutSet {
-		limit *= 2 // once for the endpoints, and once for the members that they report
+		limit *= 2 // one timeout for the endpoints, and another for the members that they report
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -19,8 +19,8 @@ const (
 	stateDown     = "down"     // no node is ready
 )
 
-// diagnose summarizes the cluster's health in one sentence, and suggests a fix for each problem. nodes
-// contains the nodes of one cluster, and any endpoints that lead to no node.
+// diagnose summarizes the cluster's health in one sentence, and suggests a fix for each problem. The nodes argument
+// contains the nodes of one cluster, and any endpoints at which no node was found.
 func diagnose(nodes []nodeJSON) (result statusJSON) {
 	nodes = mergeEndpoints(nodes)
 	var voters, answering, working, ready, members int
@@ -74,7 +74,7 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	return result
 }
 
-// mergeEndpoints removes duplicate nodes. A node with several endpoints lists all of them.
+// mergeEndpoints merges the entries that refer to the same node. The merged entry lists all of the node's endpoints.
 func mergeEndpoints(nodes []nodeJSON) (merged []nodeJSON) {
 	for _, v := range nodes {
 		same := func(n nodeJSON) bool {

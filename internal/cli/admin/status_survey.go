@@ -26,9 +26,9 @@ const memberWait = 2 * time.Second
 
 // A survey queries the status of the endpoints, and of all members that they report.
 //
-// It applies the Go client's rules to a discovered address: it connects only over TLS, to this machine, or
-// with --insecure-allow-remote if there is no token. The certificate must be valid for the address. A node
-// therefore cannot make coordctl send its token to another host.
+// It applies the Go client's rules to a discovered address. With TLS, the certificate must be valid for the address.
+// Without TLS, the address must be on this machine, unless --insecure-allow-remote is set and there is no token. A
+// node therefore cannot make coordctl send its token to another host.
 type survey struct {
 	*app.App
 	own     endpoint.Cluster // the cluster that the user selected; zero accepts any
@@ -51,12 +51,12 @@ type surveyed struct {
 	place int // index in endpoints, or -1 for a discovered member
 }
 
-// surveyNodes returns the state of each endpoint, followed by the other members in name order. known lists
-// the members found by an earlier survey, which are queried too.
+// surveyNodes returns the state of each endpoint, followed by the other members in name order. It also queries the
+// members in known, which were found by an earlier survey.
 //
-// The patience argument is the timeout for the first response. Once that response arrives, the wait argument is
-// the timeout for the other endpoints. The remaining timeouts are extended by the latency of the first response,
-// because connecting might be slow.
+// The patience argument is the timeout for the first response. Once that response arrives, the wait argument is the
+// timeout for the other endpoints. The remaining timeouts are extended by the latency of the first response, because
+// connecting might be slow.
 func surveyNodes(ctx context.Context, a *app.App, targets []string, patience, wait time.Duration, known []*coordv1.Member) []nodeJSON {
 	own := a.NamedCluster()
 	s := &survey{App: a, own: own, results: make(chan surveyed), endpoints: make([]nodeJSON, len(targets)), asked: make(map[string]bool), known: known}
@@ -247,9 +247,9 @@ func (v *nodeJSON) memberRank() int {
 	return 0
 }
 
-// combineMember adds to m what the other nodes of its cluster know. If the leader responded, its response
-// is first in answers. Only the leader's view of the member's liveness counts, because the leader probes
-// more often.
+// combineMember returns m, extended with what the other nodes of its cluster know about that member. If the leader
+// responded, its response must be first in answers. The leader's view of the member's liveness then overrides the
+// other views, because the leader probes more often.
 func combineMember(m *coordv1.Member, cluster string, answers []nodeJSON) knownMember {
 	known := knownMember{Member: proto.CloneOf(m)}
 	known.HeardAgo = nil

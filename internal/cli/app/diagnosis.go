@@ -50,8 +50,9 @@ func connectionHint(fault certs.Fault) string {
 	}
 }
 
-// diagnose improves f's hint if an endpoint closed a plaintext connection. A TLS port reacts that way too, so
-// diagnose probes for TLS. It contacts only the configured endpoints, once each, and sends no credentials.
+// diagnose improves f's hint if an endpoint closed a plaintext connection. One possible cause is that the port
+// expects TLS, so diagnose probes for TLS. It contacts only the configured endpoints, once each, and sends no
+// credentials.
 func (a *App) diagnose(ctx context.Context, f *Failure) *Failure {
 	if f.Hint != closedHint || a.UsesTLS() {
 		return f

@@ -27,7 +27,8 @@ func WithExit(ctx context.Context) (_ context.Context, exit func(code int)) {
 		if override != nil {
 			interrupted = *override
 		}
-		// Process 1 cannot be terminated by a signal, and Go would exit with code 2 instead.
+		// Do not re-raise the signal as PID 1. The signal cannot terminate that process, so Go would exit with code
+		// 2.
 		if interrupted && InForeground() && os.Getpid() != 1 {
 			signal.Reset(syscall.SIGINT)
 			_ = syscall.Kill(os.Getpid(), syscall.SIGINT)

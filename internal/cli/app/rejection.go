@@ -8,10 +8,10 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A job that fails because the cluster is full does not use up an attempt, provided that its failure
-// reason says so (rule E11). A script, however, reports only an exit code. When the script runs a nested
-// coordctl, that process therefore writes the rejection to a file, and the worker adds the file's contents
-// to the failure reason.
+// A job that fails because the cluster is full does not use up an attempt, provided that its failure reason says so
+// (rule E11). A script, however, reports only an exit code. Therefore, if the cluster rejects a coordctl command
+// inside the script, that command writes the rejection to a file. The worker adds the file's contents to the failure
+// reason.
 
 // envRejectionFile is the environment variable that holds the path of the rejection file.
 const envRejectionFile = "COORD_REJECTION_FILE"

@@ -38,8 +38,8 @@ func (l *committedLock) Lock(ctx context.Context) (client.Token, error) {
 
 func (l *committedLock) Unlock(ctx context.Context) error { return l.hold.Unlock(ctx) }
 
-// A delegatedLock uses the methods that client.WithDelegation makes fast. They have no context, and
-// panic where others return an error.
+// A delegatedLock uses the methods that client.WithDelegation speeds up. These methods take no context, and they
+// panic instead of returning an error.
 type delegatedLock struct{ mutex *client.Mutex }
 
 func (l delegatedLock) Lock(context.Context) (_ client.Token, err error) {
@@ -84,7 +84,7 @@ const (
 	errorPause = 100 * time.Millisecond
 )
 
-// newWorkload distributes the goroutines evenly over the sessions. names holds either one lock name per
+// newWorkload distributes the goroutines evenly over the sessions. The names argument holds either one lock name per
 // goroutine, or a single name that all goroutines share.
 func newWorkload(o options, sessions []*client.Client, names []string, timeout time.Duration) *workload {
 	locks := make([]locker, o.goroutines)
@@ -142,7 +142,7 @@ func (l *workload) run(ctx context.Context) *loadResult {
 	return l.result(time.Since(began))
 }
 
-// awaitCalls waits until done is closed. It gives up when no call has ended for l.timeout.
+// awaitCalls waits until done is closed. It gives up if l.timeout passes without any call completing.
 func (l *workload) awaitCalls(done <-chan struct{}) {
 	timer := time.NewTimer(l.timeout)
 	defer timer.Stop()

@@ -46,7 +46,7 @@ type part struct {
 	noun, scope string // such as "element" and "of channel jobs"
 	call        partCall
 	plan        *coordv1.CleanupProgress
-	rest        *part // the part that covers the remaining items, if the plan does not cover them all
+	rest        *part // the part for any items that the plan does not cover, or nil
 }
 
 // A partCall returns the plan if token is empty. Otherwise it executes the next steps of the plan.

@@ -73,8 +73,8 @@ func (d *driver) doneText() string {
 	return text
 }
 
-// leftText describes the n items that remain. The unchanged and changed arguments are alternative verbs for
-// the start of the text. The second is used if the task modifies the remaining items.
+// leftText describes the n items that remain. The text starts with one of two given verbs. It uses the changed
+// argument if the task modifies the remaining items, and the unchanged argument otherwise.
 func (d *driver) leftText(unchanged, changed string, n int64) string {
 	verb := unchanged
 	if d.changesLeft {

@@ -72,8 +72,8 @@ func WithDeleteByPrefix(a *app.App, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// deleteTask returns a task that deletes objects of the given kinds. word is the argument that selects
-// those kinds in "coordctl get".
+// deleteTask returns a task that deletes objects of the given kinds. The word parameter is what a user passes to
+// "coordctl get" to select those kinds.
 func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
 	t := task{
 		action: "delete objects", verb: "delete", past: "deleted", noun: noun, countsLeft: true,
@@ -92,7 +92,8 @@ func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
 	return t
 }
 
-// deletePart returns a part that deletes as many objects as one preview can cover. from is the name at which to start.
+// deletePart returns a part that deletes as many objects as one preview can cover. The from argument is the name at
+// which to start.
 func deletePart(kind app.Resource, prefix, from string) *part {
 	p := &part{noun: kind.Name, scope: "with the prefix " + humanize.QuoteFull(prefix)}
 	p.call = func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {

@@ -127,8 +127,8 @@ func newResourcesJSON(resources []*coordv1.ResourceUsage) (out []resourceJSON) {
 	return out
 }
 
-// write writes the tables, followed by the warnings, which come last so that they stay on the screen.
-// prefix is the prefix that the user asked for.
+// write writes the tables and then the warnings. The warnings come last so that they stay on the screen. The prefix
+// argument is the name prefix that the user asked for.
 func (u *usageJSON) write(t *app.Table, prefix string) {
 	t.Row("RESOURCE", "USED", "CLUSTER LIMIT", "USE%")
 	writeResources(t, u.Cluster)

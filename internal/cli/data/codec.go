@@ -46,8 +46,8 @@ func encodingProblem(codec string, value []byte) string {
 	return humanize.Sanitize(json.Unmarshal(value, new(json.RawMessage)).Error())
 }
 
-// checkEncoding returns a failure if clients could not decode value. subject names the value in the
-// message.
+// checkEncoding returns a failure if clients could not decode value. The failure's message refers to the value by the
+// given subject.
 func checkEncoding(action, codec, subject string, value []byte, hint string) error {
 	problem := encodingProblem(codec, value)
 	if problem == "" {

@@ -136,7 +136,8 @@ Exit codes: 0 success, 1 the --if or --if-absent condition was not met,
 			}
 		}
 		return m.withMap(cmd, args, func(ctx context.Context) error {
-			// A longer value was truncated when it was read, and is rejected for its size instead.
+			// Skip the encoding check for an oversized value. It was truncated when read, and will be rejected as too
+			// large.
 			if len(value) <= core.MaxElement {
 				if err := checkEncoding(m.action, m.codec, "the value", value, jsonValueHint); err != nil {
 					return err

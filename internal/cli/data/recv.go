@@ -17,7 +17,7 @@ import (
 	"coordd.dev/internal/retry"
 )
 
-// recvFlags holds the flags of recv. The flags from package run require --ack, except for -n and -w.
+// recvFlags holds the flags of recv. Of the embedded run.Flags, only -n and -w can be used without --ack.
 type recvFlags struct {
 	*run.Flags
 	retry            retryFlags
@@ -215,8 +215,8 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-// mayRetry reports whether to retry a failed receive. began is the time of the first attempt. With --follow,
-// mayRetry applies the error policy for as long as -n and -w allow.
+// mayRetry reports whether to retry a failed receive. The began argument is the time of the first attempt. With
+// --follow, mayRetry applies the error policy for as long as -n and -w allow.
 func (r *receiver) mayRetry(ctx context.Context, capacity *run.Capacity, began time.Time, err error) bool {
 	if errors.Is(app.AsFailure(err).Err, client.ErrMismatch) {
 		return capacity.Forget() || r.follow && capacity.Adopt(r.Log(), r.action, err)

@@ -110,7 +110,7 @@ func sendCommand(a *app.App) *cobra.Command {
 		case !f.lines && !f.raw && len(values) == 0:
 			return app.UsageError(cmd, "VALUE is missing; pass - or --lines to send lines from standard input")
 		}
-		f.lines = f.lines && !f.raw // --raw also accepts -
+		f.lines = f.lines && !f.raw // with --raw, the argument "-" does not imply --lines
 		s := &sender{App: a, sendFlags: &f, name: args[0], action: "send " + humanize.Quote(args[0])}
 		return s.withPosition(a.WithSession(cmd.Context(), s.action, func(ctx context.Context, c *client.Client) error {
 			return s.run(ctx, c, values)

@@ -80,8 +80,8 @@ func (s *sender) unit() string {
 	return "value"
 }
 
-// withPosition extends err, which reports a failure or a signal, with how many values were sent, which
-// ones are in doubt, and where to resume.
+// withPosition adds the sender's position to err, which reports a failure or a signal. The position says how many
+// values were sent, which ones have an unknown outcome, and where to resume.
 func (s *sender) withPosition(err error) error {
 	if s.sent+s.unknown == 0 {
 		return err
@@ -141,8 +141,8 @@ func (s *sender) sendValues(ctx context.Context, values [][]byte) error {
 	return nil
 }
 
-// sendChunk sends a prefix of values. It stops at a value that blocks or is rejected. That value is left
-// to sendOne, which waits or reports the reason.
+// sendChunk sends the given values in order, and stops at the first one that blocks or is rejected. That value is
+// left to sendOne, which waits or reports the reason.
 func (s *sender) sendChunk(ctx context.Context, values [][]byte) error {
 	chunkCtx, interrupt := context.WithCancel(ctx)
 	began := time.Now()
@@ -151,7 +151,8 @@ func (s *sender) sendChunk(ctx context.Context, values [][]byte) error {
 	}
 	stopNotice := s.startNotice(ctx, s.App, s.obstacle, s.action)
 	stopLimit := app.RunAfter(chunkTime, func() {
-		// Wait for an outage to end. Interrupting now would leave the values in flight in doubt.
+		// If there is an outage, wait for it to end. Interrupting now would leave the in-flight values with an
+		// unknown outcome.
 		for s.client.Ping(chunkCtx) != nil {
 			if app.Sleep(chunkCtx, chunkTime) != nil {
 				return

@@ -24,9 +24,8 @@ type display struct {
 	json     any
 	text     string
 
-	// state summarizes the content, excluding times. It is set only if the content can change without the
-	// watch reporting a change. Such a display is also fetched on each heartbeat, and printed if its state
-	// has changed.
+	// state summarizes the content, excluding times. It is set only if the content can change without a watch event.
+	// If it is set, the display is fetched again on each heartbeat, and printed if the summary has changed.
 	state string
 }
 

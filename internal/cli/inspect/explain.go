@@ -218,7 +218,7 @@ func (e *explainer) explainAbsent(ctx context.Context, session bool) (*explanati
 	return e.explainFree(kind, []*coordv1.PastHold{last}), nil
 }
 
-// explainFree explains an object that has no holders or waiters. past contains its last hold, if known.
+// explainFree explains an object that has no holders or waiters. The past argument contains its last hold, if known.
 func (e *explainer) explainFree(r app.Resource, past []*coordv1.PastHold) *explanation {
 	d := &coordv1.Description{Kind: r.Kind, Name: e.name}
 	x := &explanation{Object: new(newDescriptionJSON(d, past))}

@@ -88,8 +88,8 @@ func explainShards(parts humanize.ShardParts) *explanation {
 	return x
 }
 
-// membersTable returns a blank line followed by a table of the set's members, or "" if there are none. s
-// may be nil.
+// membersTable returns a blank line followed by a table of the set's members. It returns "" if s is nil or has no
+// members.
 func membersTable(s *humanize.ShardSet) string {
 	if s == nil || len(s.Members) == 0 {
 		return ""

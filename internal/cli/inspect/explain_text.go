@@ -244,8 +244,8 @@ func (x *explanation) addForecast(r *coordv1.ExplainObjectResponse) {
 	}
 }
 
-// expectedWaitsText describes the expected waits of the first waiter, the last waiter and a new waiter.
-// verb says what happens when a wait ends, such as "acquires it".
+// expectedWaitsText describes the expected waits of the first waiter, the last waiter and a new waiter. The verb
+// argument says what happens when a wait ends, such as "acquires it".
 func expectedWaitsText(r *coordv1.ExplainObjectResponse, verb string) string {
 	var all []string
 	waits := r.GetExpectedWaits()

@@ -161,7 +161,7 @@ func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectS
 	for _, t := range g.resources {
 		req := &coordv1.ListObjectsRequest{Kind: t.Kind, Prefix: g.names.Text, PageSize: pageSize}
 		if !g.names.Prefix {
-			req.PageSize = 1 // the name itself sorts first among all names that begin with it
+			req.PageSize = 1 // an exact match sorts before all other names with this prefix
 		}
 		for {
 			page, err := g.nodes.ListObjects(ctx, g.action, req)
@@ -291,8 +291,8 @@ func (t *objectTable) addHeader() {
 	t.addCells("KIND", "NAME", "HOLDER", "HELD", "WAITING", "PERMITS", "CONTENT", []string{"SESSION", "TOKEN", "TTL", "RENEWED", "VALUE", "NOTE"})
 }
 
-// addCells adds a row, keeping only the columns that this table shows. wide holds the extra cells for -o
-// wide.
+// addCells adds a row, keeping only the columns that this table shows. The wide argument holds the extra cells for
+// "-o wide".
 func (t *objectTable) addCells(kind, name, holder, held, waiting, permits, content string, wide []string) {
 	cells := []string{name, holder, held, waiting}
 	if t.showKinds {

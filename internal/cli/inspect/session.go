@@ -125,9 +125,9 @@ func listSessions(ctx context.Context, a *app.App, action, principal string, nam
 	}{strconv.FormatUint(list.GetIndex(), 10), sessions}, func(t *app.Table) { sessionRows(t, sessions, a.Output == app.FormatWide) })
 }
 
-// fetchSessions returns a principal's sessions, or all sessions if principal is empty. own is true if the
-// user may not read all sessions, in which case only the user's own are returned. Nodes running the first
-// release return everything in a single page.
+// fetchSessions returns a principal's sessions, or all sessions if principal is empty. If the user may not read all
+// sessions, it returns only the user's own sessions, and the own result is true. Nodes running the first release
+// return everything in a single page.
 func fetchSessions(ctx context.Context, a *app.App, action, principal string) (list *coordv1.ListSessionsResponse, own bool, err error) {
 	err = a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		list = new(coordv1.ListSessionsResponse)

@@ -16,12 +16,12 @@ const (
 	firstUnlockPause = 10 * time.Millisecond
 	maxUnlockPause   = time.Second
 
-	// minHoldersListed is the number of holders that always fit in a description, even if all their strings
-	// have the maximum length. A shorter list is therefore complete.
+	// minHoldersListed is the number of holders that always fit in a description, even if all their strings have the
+	// maximum length. A list with fewer holders than this has therefore not been truncated.
 	minHoldersListed = 16
 )
 
-// awaitEnd waits for a revoked hold to end, which the cluster has promised will happen within the given time.
+// awaitEnd waits for a revoked hold to end. The cluster has promised that the hold will end within the given time.
 // After a second, awaitEnd prints what it is waiting for, and it prints an update whenever that changes.
 func (u *unlocker) awaitEnd(ctx context.Context, p *coordv1.Party, within time.Duration) error {
 	start, answered, reported := time.Now(), time.Now(), ""
@@ -94,8 +94,8 @@ func obstacleOf(p *coordv1.Party) string {
 	return "its client has not released it"
 }
 
-// remainingText says when the hold will end. left can be negative, because the cluster clock falls behind
-// the local clock while there is no leader.
+// remainingText says when the hold will end. The left argument can be negative, because the cluster clock falls
+// behind the local clock while there is no leader.
 func remainingText(left time.Duration) string {
 	if left <= 0 {
 		return "it should have ended by now"

@@ -65,8 +65,8 @@ func (c *Child) checkCancelled() bool {
 	return c.cancelled
 }
 
-// includes reports whether a daemon must stop with a cancelled job. A daemon that started after the signal
-// keeps running, because it may be a service that a trap has restarted.
+// includes reports whether a daemon must stop when its job is cancelled. A daemon that started after the signal keeps
+// running, because it may be a service that a shell trap has restarted.
 func (c *cancellation) includes(daemon process) bool {
 	return c.cancelled && (slices.ContainsFunc(c.before, daemon.is) ||
 		slices.ContainsFunc(c.daemonsBefore, func(p process) bool { return p.session == daemon.session }))

@@ -104,7 +104,9 @@ func (c *Child) forward(sig syscall.Signal) error {
 		if group, err := syscall.Getpgid(c.PID); err != nil || group == c.group() {
 			return nil
 		}
-		members = nil // only the command has left the group, as timeout(1) does
+		// The signal went to the group, but the command has left the group, as timeout(1) does. Signal only the
+		// command.
+		members = nil
 	}
 	return c.signalEach(members, sig)
 }
