@@ -49,7 +49,8 @@ func install(dir string, files map[string][]byte) error {
 	return nil
 }
 
-// readManifest returns the checksums of an earlier run's files, by name. Only an empty directory may lack a manifest.
+// readManifest returns the checksums of an earlier run's files, keyed by file name. A missing manifest is an error
+// unless the directory is empty.
 func readManifest(root *os.Root) (map[string]string, error) {
 	text, err := root.ReadFile(manifestName)
 	if errors.Is(err, fs.ErrNotExist) {

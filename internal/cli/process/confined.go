@@ -66,8 +66,8 @@ func (c *Child) extendDeadline(lost <-chan struct{}) (stop func()) {
 	}
 }
 
-// noteNewGroups finds the process groups among a confined job's remaining processes that have not been
-// signalled yet, and adds them to c.unreached.
+// noteNewGroups adds process groups to c.unreached. It adds the group of each of a confined job's remaining
+// processes, unless that group has already been signalled.
 func (c *Child) noteNewGroups(left []process) {
 	for _, p := range left {
 		if !slices.ContainsFunc(c.before, func(b process) bool { return b.group == p.group }) {

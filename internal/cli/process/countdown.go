@@ -3,9 +3,10 @@ package process
 import "time"
 
 const (
-	SuspendCheckInterval = time.Second           // maximum delay in detecting that the machine was suspended
-	exitCheckInterval    = 20 * time.Millisecond // polling interval for grandchildren, whose exit only their parents observe
-	slowStop             = 10 * time.Second      // a command that takes longer to stop may be ignoring TERM
+	SuspendCheckInterval = time.Second // maximum delay in detecting that the machine was suspended
+	// exitCheckInterval is how often grandchildren are polled. Only a process's parent is notified of its exit.
+	exitCheckInterval = 20 * time.Millisecond
+	slowStop          = 10 * time.Second // a command that takes longer than this to stop may be ignoring TERM
 )
 
 // A countdown measures the time from TERM to KILL. It uses the wall clock or the monotonic clock, whichever

@@ -84,7 +84,8 @@ func ownProgram() (string, error) {
 	return exec.LookPath(os.Args[0])
 }
 
-// stop kills the helper before closing the connection, so that a keeper does not kill its job.
+// stop kills the helper and then closes the connection. The order matters, because a keeper kills its job when it
+// sees the connection close.
 func (h *helper) stop() {
 	_ = h.cmd.Process.Kill()
 	_ = h.cmd.Wait() // fails if ReapOrphans has already reaped the helper

@@ -12,7 +12,7 @@ import (
 type InterruptWatch struct {
 	received chan os.Signal // nonempty once a SIGINT has arrived
 	killed   atomic.Bool    // SIGINT terminated a command
-	handled  atomic.Bool    // a command ended in some other way after SIGINT
+	handled  atomic.Bool    // a command ended after a SIGINT, but was not terminated by it
 }
 
 // WatchInterrupts starts watching for SIGINT. The caller must call [InterruptWatch.Stop].

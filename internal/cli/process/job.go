@@ -20,7 +20,7 @@ type job struct {
 	scanning *sync.Mutex // shared by all confined jobs; nil for other jobs
 	session  int         // coordctl's Unix session ID
 	root     int         // the ancestor of the job's processes: the keeper, or coordctl if the keeper was killed
-	since    uint64      // in clock ticks; children of root that started earlier are not part of the job
+	since    uint64      // a time in clock ticks; children of root that started before it are not in the job
 	hidden   bool        // in the last scan, the job had processes, but /proc showed none
 }
 
@@ -44,8 +44,8 @@ func newJob(keeper int, r report) job {
 	return job{report: r, name: "the command", session: session, root: keeper}
 }
 
-// running returns the job's live processes, parents before their children. A daemon is a process with its
-// own session.
+// running returns the job's live processes, with parents before their children. Processes that have moved to their
+// own session are returned separately, as daemons.
 func (j *job) running() (attached, daemons []process) {
 	if j.Adopts && j.Empty {
 		j.ownGroup, j.hidden = false, false
@@ -61,7 +61,7 @@ func (j *job) running() (attached, daemons []process) {
 	return attached, daemons
 }
 
-// scan makes one pass over the process table on behalf of [job.running].
+// scan is like [job.running], but makes only one pass over the process table.
 func (j *job) scan() (attached, daemons []process) {
 	all, ok := j.candidates()
 	if !ok || !j.Adopts {
@@ -96,9 +96,10 @@ func (j *job) scan() (attached, daemons []process) {
 	return attached, daemons
 }
 
-// candidates returns a superset of the job's processes. For a confined job it avoids listing all processes,
-// because there can be a thousand such jobs. The faster method that it uses instead may miss a process, so a
-// confined job is finished only when its keeper has no children.
+// candidates returns the processes that may belong to the job. Normally these are all processes on the machine.
+// That would be too slow for confined jobs, of which there can be a thousand, so for them it lists only the
+// descendants of j.root. That list may be incomplete, so a confined job is not considered finished until its keeper
+// has no children.
 func (j *job) candidates() ([]process, bool) {
 	if j.scanning != nil {
 		j.scanning.Lock()
@@ -150,7 +151,8 @@ func (j *job) signalEach(processes []process, sig syscall.Signal) error {
 			}
 		}
 	}
-	kill(true) // witnesses first, so that a nested coordctl knows that its command also receives the signal
+	// Signal the witnesses first, so that a nested coordctl knows that its command also receives the signal.
+	kill(true)
 	err := j.signal(sig)
 	kill(false)
 	if errors.Is(err, syscall.ESRCH) {

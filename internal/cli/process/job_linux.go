@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dieWithParent makes the kernel kill the command when the thread that started it exits, which also happens
-// when the keeper is killed. It has no effect on a program that changes its user, such as sudo.
+// dieWithParent makes the kernel kill the command when the thread that started it exits. The command therefore dies
+// if the keeper is killed. This has no effect on a program that changes its user, such as sudo.
 func dieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
 
 // adoptOrphans makes this process a child subreaper, so that it becomes the parent of its orphaned

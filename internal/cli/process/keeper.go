@@ -83,7 +83,8 @@ func keep(conn *os.File, signals <-chan os.Signal) {
 		case <-deadline.C:
 			k.Expired = true
 			if k.PID != 0 && !k.Ended {
-				// Kill the command first. The search for its other groups is slow, because all keepers start it now.
+				// Kill the command first. Searching for the job's other process groups is slow, because all keepers
+				// reach their deadline and search at the same time.
 				_ = k.signal(syscall.SIGKILL)
 			}
 			k.killJob("did not renew its lease")
@@ -132,9 +133,9 @@ func (k *keeper) start(r request) (err error) {
 	if k.PID, err = syscall.ForkExec(r.Path, r.Args, attr); err != nil || r.OwnGroup {
 		return err
 	}
-	// Move the keeper out of the command's session. A parent in the same session would look like a shell with
-	// job control, and ^Z would then stop a job that nobody can resume. A process group leader cannot leave
-	// its session, so the keeper first joins another group.
+	// Move the keeper out of the command's session. To the kernel, a parent in the same session looks like a shell
+	// with job control, so ^Z would suspend the job even if no shell can resume it. A process group leader cannot
+	// leave its session, so the keeper first joins another group.
 	if r.Group != 0 {
 		_ = syscall.Setpgid(0, r.Group)
 	}
@@ -149,7 +150,7 @@ func (k *keeper) relay(sig os.Signal) {
 	}
 }
 
-// reap waits for the children that have ended.
+// reap collects the exit status of each child that has exited.
 func (k *keeper) reap() {
 	k.Empty = reap(func(pid int, status syscall.WaitStatus) {
 		switch {

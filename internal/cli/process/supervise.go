@@ -123,7 +123,7 @@ func (g Supervisor) forward(c *Child, sig os.Signal) {
 	}
 }
 
-// lostAt returns when the hold was lost, which may be earlier than when the loss was detected.
+// lostAt returns the time at which the hold was lost. The loss may have been detected later.
 func (g Supervisor) lostAt() time.Time {
 	if lost, ok := errors.AsType[*client.LostError](g.HoldErr()); ok {
 		return lost.At
@@ -158,8 +158,8 @@ func (s *shutdown) checkHold(lost bool) {
 // commandEnded handles the end of the command. It returns true if there is nothing else to wait for.
 func (s *shutdown) commandEnded() (over bool) {
 	c := s.child
-	// Take a shortcut if no processes remain. It does not apply with a grace period, where a TERM that
-	// arrived just before a successful exit must be handled too.
+	// Take a shortcut if no processes remain. The shortcut is not used if there is a grace period, because a TERM
+	// must then be handled even if it arrived just before the command exited successfully.
 	if c.Adopts && c.Empty && s.Grace == nil && !c.confined {
 		if c.ExitStatus() != 0 { // a service manager may have signalled both coordctl and the command
 			c.stopping = slices.ContainsFunc(takeSignals(s.Signals), AsksToEnd) || c.stopping
@@ -168,7 +168,8 @@ func (s *shutdown) commandEnded() (over bool) {
 		return s.reason == NotStopped
 	}
 	if !c.confined || s.undisturbed() { // takeSignals is slow if hundreds of jobs call it at once
-		// If both processes received a signal, the command may have exited before coordctl handled it.
+		// If both coordctl and the command received a signal, the command may have exited before coordctl handled
+		// the signal.
 		for _, sig := range takeSignals(s.Signals) {
 			s.handle(sig)
 		}

@@ -6,10 +6,10 @@ import (
 	"syscall"
 )
 
-// A witness is a helper in coordctl's process group. With a terminal, the command is in that group too, and
-// must not receive a signal twice, because many programs treat a second one as a request to exit
-// immediately. Go does not report a signal's sender, but a signal that the witness also received must have
-// been sent to the group.
+// A witness is a helper process that detects signals sent to coordctl's whole process group. If there is a
+// terminal, the command is in that group too, so it receives such signals directly. coordctl must not forward them,
+// because many programs treat a second signal as a request to exit immediately. Go does not report how a signal was
+// sent, but a signal that the witness also received must have been sent to the group.
 type witness struct {
 	helper *helper // nil if there is no terminal, or the witness could not be started
 }
@@ -39,7 +39,7 @@ func (w *witness) ask(sig syscall.Signal) (seen, ok bool) {
 	if w.helper == nil {
 		return false, false
 	}
-	// The whole group may have been suspended, after which only coordctl was resumed.
+	// Resume the witness, in case the whole process group was suspended and only coordctl was resumed.
 	_ = w.helper.cmd.Process.Signal(syscall.SIGCONT)
 	b := []byte{byte(sig)}
 	_, err := w.helper.conn.Write(b)

@@ -138,7 +138,7 @@ func worthRetrying(err error) bool {
 	return errors.Is(err, client.ErrNoLeader) || errors.Is(err, client.ErrRestoring)
 }
 
-// waitForHold acquires r.claim, and tells the user who holds it if that takes long.
+// waitForHold acquires r.claim. If the wait is long, it tells the user who the current holder is.
 func (r *runner) waitForHold(ctx context.Context, c *client.Client) (Hold, error) {
 	if r.nonblock {
 		limit := r.answerLimit(dialTimeout)

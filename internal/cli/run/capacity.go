@@ -33,7 +33,8 @@ func (k *Capacity) Learn(ctx context.Context, c *client.Client, channel string, 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	d, err := c.Describe(ctx, client.KindChan, channel)
-	// A channel with neither a capacity nor a codec has only waiters, so there is no capacity to learn.
+	// A channel with neither a capacity nor a codec exists only because it has waiters. Its capacity is not set
+	// yet.
 	if k.asked = ctx.Err() == nil; err == nil && (d.Limit > 0 || d.Codec != "") {
 		k.seen = new(int(d.Limit))
 	}

@@ -56,8 +56,8 @@ type inputHold interface {
 	passTo(cmd *process.Command)
 }
 
-// asHold converts the results of a client method to those of an [AcquireFunc]. It returns a nil interface on
-// error, which a nil *client.Hold would not be.
+// asHold converts the results of a client method to those of an [AcquireFunc]. On error it returns an untyped nil,
+// because an interface that contains a nil *client.Hold is not equal to nil.
 func asHold(h *client.Hold, err error) (Hold, error) {
 	if err != nil {
 		return nil, err

@@ -11,8 +11,8 @@ import (
 	"coordd.dev/internal/cli/schedule"
 )
 
-// A cronRecord is a job's progress. All ticks before Tick are finished, and so is Tick unless it is
-// running. Tick never decreases, so a clock change cannot repeat a finished tick.
+// A cronRecord stores a job's progress. All ticks before Tick are finished. Tick itself is also finished, unless
+// State is tickRunning. Tick never decreases, so a clock change cannot cause a finished tick to run again.
 //
 // Replicas of different releases share the record. Fields may be added, but not changed.
 type cronRecord struct {
@@ -32,7 +32,7 @@ type tickState string
 
 const (
 	tickNew       tickState = "new"     // no tick has run yet; Tick is when the first replica started
-	tickRunning   tickState = "running" // also means interrupted, if the lock's holder has changed since
+	tickRunning   tickState = "running" // the tick is running, or was interrupted if the lock has a new holder
 	tickDone      tickState = "done"
 	tickFailed    tickState = "failed"
 	tickSkipped   tickState = "skipped"
@@ -56,8 +56,8 @@ func (r cronRules) over(last cronRecord) time.Time {
 	return last.Tick
 }
 
-// next returns the record that should replace last, which the lock's holder then stores. due is false if
-// there is nothing to do before the next tick.
+// next returns the record that the lock's holder should store in place of last. If there is nothing to do before
+// the next tick, it returns false.
 func (r cronRules) next(last cronRecord, now time.Time) (next cronRecord, due bool) {
 	switch {
 	case last.State == tickRunning && last.Attempt-last.Stops >= r.maxAttempts:
@@ -153,11 +153,12 @@ func (s cronStore) adopt(ctx context.Context, own *schedule.Schedule, last cronR
 	var stored scheduleRecord
 	switch {
 	case found && json.Unmarshal(data, &stored) == nil && stored.Schedule == own.String():
-		if stored.Since.After(started) { // the replica that stored it has a clock that is ahead
+		if stored.Since.After(started) { // the clock of the replica that stored the schedule is ahead
 			return started, nil
 		}
 		return stored.Since, nil
-	// The schedule has changed. Release 0.2.0 stores no schedule, so also check whether the last tick fits this one.
+	// The schedule has changed if a different one is stored. Release 0.2.0 stores no schedule, so the schedule also
+	// counts as changed if the last recorded tick is not one of its ticks.
 	case found, last.State != tickNew && !own.Last(last.Tick).Equal(last.Tick):
 		since = started.UTC().Truncate(time.Second)
 	}

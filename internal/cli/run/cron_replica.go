@@ -33,8 +33,8 @@ type cronReplica struct {
 	client *client.Client // nil until the cluster has answered
 	store  cronStore
 
-	// The lock has its own retrier because it needs its own permission. Reading the record successfully
-	// therefore does not show that the cluster will accept the call for the lock.
+	// The lock has its own retrier because it requires a separate permission. A successful read of the record does
+	// not show that the replica may acquire the lock.
 	retrier, lockRetrier app.Retrier
 	logLimit             retry.LogLimit
 
@@ -114,7 +114,7 @@ func (r *cronReplica) lock(ctx context.Context) (*client.Hold, error) {
 	return hold, err
 }
 
-// awaitTick returns when a tick is due or running.
+// awaitTick blocks until a tick is due or running.
 func (r *cronReplica) awaitTick(ctx context.Context) error {
 	if r.client == nil {
 		c, err := r.dial(ctx, r.answerLimit(dialTimeout))

@@ -70,7 +70,7 @@ func (w *elementWorker) survive(ctx context.Context, follow bool, element elemen
 	if isRevoked(element.Err()) {
 		ctx, cancel := context.WithTimeout(ctx, w.answerLimit(releaseTimeout))
 		defer cancel()
-		_ = element.Nack(ctx) // the error is the loss that was just reported
+		_ = element.Nack(ctx) // Nack's error only repeats the loss that was reported above
 	}
 	return true, nil
 }

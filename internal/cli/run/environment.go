@@ -53,8 +53,9 @@ func childEnv(environ []string, held ancestor, token client.Token, session clien
 		envLineage+"="+ancestors.with(held).String())
 }
 
-// lookUpCluster fetches the cluster ID if the claim has no hold ID from which to derive it. The lookup costs
-// a connection, so it is done only if --endpoints is set, because nested commands do not inherit that flag.
+// lookUpCluster fetches the cluster ID if the claim has no hold ID from which to derive it. The lookup needs an
+// extra connection, so it is done only if --endpoints is set. Nested commands do not inherit that flag, and so
+// might use a different cluster.
 func (r *runner) lookUpCluster(ctx context.Context) {
 	if r.Endpoints != "" && len(r.argv) > 0 && !slices.Contains(lineageKinds(), r.claim.Kind) {
 		r.clusterID = r.FetchClusterID(ctx)

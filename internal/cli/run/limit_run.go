@@ -84,7 +84,8 @@ func (r *runner) takeTokens(ctx context.Context, c *client.Client, t tokenReques
 	return t.explainRefusal(ctx, c, err, r.refusal(err, ""))
 }
 
-// runWithoutHold runs a command that has no hold to lose, so only --max-run and --grace can make coordctl stop it.
+// runWithoutHold runs a command that holds nothing. There is no hold to lose, so coordctl stops the command only
+// because of --max-run or --grace.
 func (r *runner) runWithoutHold(cmd *process.Command) error {
 	cmd.Env = slices.Concat(r.Environ, r.clusterEnv(""))
 	child, fail := r.launcher.Start(cmd)

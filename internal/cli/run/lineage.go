@@ -144,8 +144,8 @@ func (l lineage) withoutIDs() lineage {
 	return slices.DeleteFunc(slices.Clone(l), func(c ancestor) bool { return c.id != "" })
 }
 
-// checkAncestors rejects a run that would wait for its own ancestor, or is nested too deeply. Before
-// rejecting it, checkAncestors discards any ancestors that have been released.
+// checkAncestors rejects a run that would wait for its own ancestor or is nested too deeply. Before it rejects a
+// run, it discards any ancestors that have been released and checks again.
 func (r *runner) checkAncestors(ctx context.Context, c *client.Client) error {
 	if r.checkNesting(r.ancestors, r.ancestors) == nil {
 		return nil
@@ -165,8 +165,8 @@ func (r *runner) checkAncestors(ctx context.Context, c *client.Client) error {
 	return r.checkNesting(possible, certain)
 }
 
-// checkNesting implements checkAncestors, given the ancestors that may still be held and the subset that
-// certainly are.
+// checkNesting performs the checks for checkAncestors. The possible argument lists the ancestors that may still be
+// held, and the certain argument lists those that are known to be held.
 func (r *runner) checkNesting(possible, certain lineage) error {
 	if len(possible) >= core.MaxLineage {
 		return r.failure(fmt.Sprintf("too many nested coordctl commands (%d)", len(possible)), "", app.ExitCoordctl)
@@ -192,8 +192,8 @@ func (a ancestor) stillHolds(ctx context.Context, c *client.Client) (holds, know
 	return holds, holds || !d.MoreHolders
 }
 
-// conflict returns why a run that wants c would wait for its own ancestor, or "" if it would not. It reports
-// only definite conflicts. For example, it allows two shared holds on a lock, even though a writer that
+// conflict explains why a run that requests c would wait for its own ancestor. It returns "" if the run would not.
+// It reports only definite conflicts. For example, it allows two shared holds on a lock, even though a writer that
 // queued between them would block the second.
 func (l lineage) conflict(c ancestor) string {
 	mine := int64(0)

@@ -77,9 +77,11 @@ func onceCommand(a *app.App) *cobra.Command {
 
 // A onceJob describes the once object under which a command runs.
 type onceJob struct {
-	name    string
-	keep    time.Duration // 0 means forever
-	startBy time.Time     // after this time the cluster may have forgotten that the tick is done; zero without a schedule
+	name string
+	keep time.Duration // 0 means forever
+	// startBy is the deadline for starting the command. After it, the cluster may have forgotten that the tick is
+	// done. It is zero if there is no schedule.
+	startBy time.Time
 }
 
 // claim returns a Claim that acquires the right to run the job.
@@ -91,8 +93,8 @@ func (j *onceJob) claim(nonblock bool) Claim {
 	}
 }
 
-// applySchedule determines the tick for the time now, and substitutes it into the job's name and the command
-// line. Without a schedule, it only validates the flags.
+// applySchedule determines which tick is current at the given time, and substitutes it into the job's name and the
+// command line. Without a schedule, it only validates the flags.
 func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, now time.Time) error {
 	if err := f.check(cmd, job.name); err != nil || !cmd.Flags().Changed("every") {
 		return err
@@ -103,7 +105,7 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, 
 	}
 	tick := s.Current(now, time.Duration(f.tolerance))
 	gap := s.LongestGap(tick)
-	// lead is how early another host might complete the tick, as measured by this host's clock.
+	// Another host might complete the tick up to this long before the tick is due by this host's clock.
 	lead := time.Duration(f.tolerance) + maxClockDifference
 	least := (gap + lead + time.Minute - 1).Truncate(time.Minute)
 	if job.keep == 0 {
@@ -140,7 +142,8 @@ func (f *onceFlags) check(cmd *cobra.Command, name string) error {
 	return nil
 }
 
-// runOnce runs the command unless the once is done, and completes the once if the command succeeds.
+// runOnce runs the command unless the once object is already done. If the command succeeds, it marks the object as
+// done.
 func (r *runner) runOnce(ctx context.Context, cmd *process.Command, startBy time.Time) error {
 	c, hold, err := r.acquire(ctx, nil)
 	if c != nil {

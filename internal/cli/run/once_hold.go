@@ -18,15 +18,16 @@ var (
 // lossCheckInterval is how often Err checks whether the client has detected that its lease has expired.
 const lossCheckInterval = 20 * time.Millisecond
 
-// A onceHold is the permission to run a once's command. The client grants it by calling a function, so a
-// goroutine blocks in that function until complete or Unlock is called.
+// A onceHold is the permission to run the command of a once object. The client grants the permission by invoking a
+// callback, and it lasts until the callback returns. A goroutine therefore blocks in the callback until complete or
+// Unlock is called.
 type onceHold struct {
 	client  *client.Client
 	ctx     context.Context //nolint:containedctx // of the function; Context returns it
 	token   client.Token
 	session client.SessionID
 
-	outcome  chan error         // delivers the value that the blocked function should return
+	outcome  chan error         // delivers the value that the blocked callback should return
 	abandon  context.CancelFunc // cancels the DoContext or TryDoContext call
 	returned chan error         // delivers that call's result, and is then closed
 }
@@ -65,7 +66,7 @@ func (j *onceJob) request(ctx context.Context, c *client.Client, nonblock bool) 
 	case err = <-h.returned:
 	case <-ctx.Done():
 		cancel(context.Cause(ctx))
-		h.outcome <- context.Cause(ctx) // unblocks the function if the grant races with the cancellation
+		h.outcome <- context.Cause(ctx) // unblocks the callback if the grant races with the cancellation
 		err = <-h.returned
 	}
 	if err == nil {

@@ -11,12 +11,11 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// A waitProgress reports what coordctl is waiting for, starting after one second. On a terminal, it
-// keeps the line up to date. Elsewhere it prints one line, and a second one if the cluster did not
-// respond at first.
+// A waitProgress reports what coordctl is waiting for, starting after one second. On a terminal, it keeps a status
+// line up to date. Elsewhere it prints one line, and a second one if the cluster did not respond at first.
 //
-// It also cancels the wait when -w expires. It looks up the holder just before that, while coordctl
-// still has its position in the queue.
+// It also cancels the wait when -w expires. Just before cancelling, it looks up the holder, while coordctl still
+// has its position in the queue.
 type waitProgress struct {
 	*runner
 	client *client.Client

@@ -34,7 +34,7 @@ func (r *runner) refusal(err error, status string) *app.Failure {
 	if dead, ok := errors.AsType[*client.DeadlockError](err); ok {
 		return r.failure("deadlock: "+deadlockText(dead), "acquire them in the same order everywhere", app.ExitCoordctl)
 	}
-	if errors.Is(err, errWaitOver) { // a rejection that arrives just as -w expires is reported as a rejection instead
+	if errors.Is(err, errWaitOver) { // false if a rejection arrived just as -w expired; the rejection is reported below
 		return r.waitFailure(cmp.Or(status, r.claim.words.unreportedText()), "", r.conflictCode)
 	}
 	reason, hint := app.Explain(err)

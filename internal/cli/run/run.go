@@ -132,8 +132,9 @@ func (r *runner) startCommand(c *client.Client, hold holdState, cmd *process.Com
 
 // awaitCommand supervises the command until it exits, and returns the error that determines coordctl's exit code.
 func (r *runner) awaitCommand(s process.Supervisor, hold holdState, child *process.Child) error {
-	// Subscribe to SIGWINCH only while the command runs, because the signal must not cancel a wait. It is forwarded
-	// because coordctl cannot know what it means to the command: Apache's httpd, for example, stops.
+	// Subscribe to SIGWINCH only while the command runs, because the signal must not cancel a wait. coordctl
+	// forwards the signal because it cannot know how the command uses it. For example, it makes Apache's httpd
+	// stop.
 	resizes := make(chan os.Signal, 1)
 	signal.Notify(resizes, syscall.SIGWINCH)
 	defer signal.Stop(resizes)

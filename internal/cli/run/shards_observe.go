@@ -17,8 +17,8 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// Bounds on the interval between reads of a set. The minimum coalesces the changes of a handover. The
-// maximum detects what watches do not report: an overdue renewal, or an unresponsive node.
+// Bounds on the interval between reads of a set. The minimum lets one read cover all the changes of a handover. The
+// maximum ensures that the observer notices what watches do not report: an overdue renewal or an unresponsive node.
 const (
 	minReadPause = 100 * time.Millisecond
 	maxReadPause = 5 * time.Second

@@ -71,8 +71,8 @@ func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Comma
 	stopNotice := app.RunAfter(app.QuietPeriod, func() { w.reportIdle(ctx) })
 	defer stopNotice()
 	err = w.client.Shards(w.claim.Name, w.count).Run(ctx, value, func(ctx context.Context, shard int, term client.Token) error {
-		// Restart the command for as long as the worker owns the shard. A keeper that receives its new
-		// deadline too late kills the job even though the shard is not lost.
+		// Restart the command for as long as the worker owns the shard. A restart is needed if the keeper receives
+		// its new deadline too late, because it then kills the job even though the shard is not lost.
 		for ctx.Err() == nil {
 			w.runShard(ctx, shard, term, *cmd)
 			_ = app.Sleep(ctx, restartPause)
@@ -107,8 +107,8 @@ func (w *shardWorker) idle() bool {
 	return len(w.holds) == 0
 }
 
-// leaveOnSignal leaves the set on the first termination signal. It ignores HUP while commands are running,
-// because they decide what HUP means.
+// leaveOnSignal leaves the set on the first termination signal. It ignores HUP while commands are running, because
+// each command decides how to handle HUP.
 func (w *shardWorker) leaveOnSignal(ctx context.Context) {
 	for e := w.awaitSignal(ctx); e != nil; e = w.awaitSignal(ctx) {
 		if e.Sig == syscall.SIGHUP && !w.idle() {
@@ -118,7 +118,7 @@ func (w *shardWorker) leaveOnSignal(ctx context.Context) {
 		process.FlushSignals()
 		w.mu.Lock()
 		if !w.leaving {
-			// If a command is running, its result replaces this one.
+			// If a command is running, its result will replace this exit code.
 			w.leaving, w.result = true, app.ExitCode(app.ExitSignal+int(e.Sig))
 		}
 		w.mu.Unlock()
@@ -182,8 +182,8 @@ func isRevoked(err error) bool {
 	return ok && lost.Reason == client.ReasonRevoked
 }
 
-// startInTurn starts a shard's command. Commands are started one at a time, so the call might have to
-// wait. If ctx is cancelled in the meantime, it starts nothing and returns nil, nil.
+// startInTurn starts a shard's command. Commands are started one at a time, so the call might have to wait. If ctx
+// is cancelled during that wait, startInTurn starts nothing and returns nil, nil.
 func (w *shardWorker) startInTurn(ctx context.Context, r *runner, hold *shardHold, cmd *process.Command) (*process.Child, error) {
 	select {
 	case w.starting <- struct{}{}:
@@ -218,8 +218,9 @@ func (w *shardWorker) shardSupervisor(ctx context.Context, r *runner, hold *shar
 	return s
 }
 
-// noteLoss handles the loss of a shard, or of the worker's permit and therefore all its shards. Run's
-// context cannot report a loss to a command that is already stopping.
+// noteLoss handles the loss of one shard, or the loss of the worker's permit, which affects all its shards. The
+// context from [client.Shards.Run] is not enough to report a loss, because it is already cancelled if the command
+// is stopping.
 func (w *shardWorker) noteLoss(lost *client.LostError) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

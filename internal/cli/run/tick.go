@@ -98,7 +98,7 @@ func warnOfLocalZone(a *app.App, now time.Time) {
 	}
 }
 
-// argvForTick returns a copy of argv in which {tick} in the arguments is replaced with tick.
+// argvForTick returns a copy of argv, replacing each "{tick}" in the command's arguments with the given tick.
 func argvForTick(argv []string, tick string) []string {
 	argv = slices.Clone(argv)
 	for i := 1; i < len(argv); i++ {

@@ -42,7 +42,7 @@ func (s *Schedule) Next(t time.Time) time.Time {
 	}
 }
 
-// firstAtOffset returns the first tick at or after from, assuming that the UTC offset in effect since
+// firstAtOffset returns the first tick that is not before from. It assumes that the UTC offset that took effect at
 // start never changes.
 func (s *Schedule) firstAtOffset(from, start time.Time) time.Time {
 	const allHours = 1<<24 - 1

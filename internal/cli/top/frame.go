@@ -44,7 +44,7 @@ func (m *model) frame() []line {
 	return lines
 }
 
-// window returns the visible part of a page, which is height lines long. It adjusts scroll so that the
+// window returns the part of a page that is visible in an area of the given height. It adjusts scroll so that the
 // selected row is visible.
 func window(p *page, selected int, scroll *int, height int) []line {
 	fixed := p.fixed
@@ -143,7 +143,7 @@ func nodeNotice(s *snapshot) string {
 	return "STALE DATA: the node is not ready: " + s.status.GetNotReadyReason()
 }
 
-// tabs returns the tab bar. If the names do not fit, it shows only the numbers of the inactive tabs.
+// tabs returns the tab bar. If the names do not all fit, each inactive tab shows only its number.
 func (m *model) tabs() string {
 	var long, short []string
 	for v := viewObjects; v <= viewActivity; v++ {

@@ -159,8 +159,8 @@ func (l layout) pad(c column, cell string, width int) string {
 	return cell + space
 }
 
-// columnWidths returns column widths that make the table fit the terminal. A dropped column has width 0.
-// natural holds the width of each column's widest cell.
+// columnWidths returns column widths that make the table fit the terminal. A dropped column has width 0. The
+// natural argument gives the width of each column's widest cell.
 func (l layout) columnWidths(columns []column, natural []int) []int {
 	for {
 		if widths, fits := l.shrink(columns, natural, comfortableWidth); fits {
@@ -180,7 +180,8 @@ func (l layout) columnWidths(columns []column, natural []int) []int {
 	}
 }
 
-// shrink narrows the widest text columns until the table fits. It makes no column narrower than least.
+// shrink narrows the widest text columns until the table fits. It never narrows a column below the given minimum
+// width.
 func (l layout) shrink(columns []column, natural []int, least int) (widths []int, fits bool) {
 	widths = slices.Clone(natural)
 	total := -columnGap

@@ -16,7 +16,7 @@ type place struct {
 	scroll   int
 }
 
-// A model is the state of the screen. It makes no calls and reads no clock.
+// A model is the state of the screen. It makes no RPCs and does not read the clock.
 type model struct {
 	config        Config
 	width, height int

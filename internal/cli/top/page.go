@@ -78,7 +78,7 @@ func newPage(s *snapshot, l layout) *page {
 // print appends text to the page, wrapping it into as many rows as necessary.
 func (p *page) print(st style, text string) { p.item(st, nil, text) }
 
-// item is like [page.print], but makes the first row selectable, with about as its subject.
+// item is like [page.print], but makes the first row selectable and attaches the given subject to it.
 func (p *page) item(st style, about *subject, text string) {
 	for _, s := range p.wrap(text) {
 		p.rows = append(p.rows, row{line{s, st}, about})

@@ -25,8 +25,8 @@ type question struct {
 	verb    verb
 	subject subject // a copy, so that later reads cannot change the action's target
 	now     bool    // end the session or the hold without waiting for its client
-	// ends describes the holds and waits that would end with the session. It is nil until they have been
-	// read, and the user cannot confirm a revocation before then.
+	// ends describes the holds and waits that would end with the session. It is nil until they have been read from
+	// the cluster. The user cannot confirm a revocation while it is nil.
 	ends []string
 }
 

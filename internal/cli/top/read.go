@@ -45,7 +45,7 @@ type query struct {
 	offset, limit int64 // the range to fetch from the list, or from an object's wait queue
 }
 
-// pageSize is the number of rows that one read fetches, which is the most that GetObject allows.
+// pageSize is the number of rows that one read fetches. It is the maximum that GetObject allows.
 const pageSize = 100
 
 // newQuery returns the query for the first page of view v, filtered by c.Kind and c.Prefix.
@@ -129,7 +129,7 @@ func readNode(ctx context.Context, conn grpc.ClientConnInterface, q query) (*sna
 	} else if err != nil {
 		return nil, err
 	}
-	if q.view == viewMembers { // the view is useful even without capacity warnings
+	if q.view == viewMembers { // ignore errors, because the view is useful even without capacity warnings
 		s.usage, _ = coordv1.NewUsageServiceClient(conn).GetUsage(ctx, &coordv1.GetUsageRequest{Stale: true})
 	}
 	return s, nil

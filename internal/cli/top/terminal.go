@@ -63,12 +63,12 @@ func interruptGroup() {
 	signal.Notify(own, syscall.SIGINT)
 	defer signal.Stop(own)
 	if syscall.Kill(0, syscall.SIGINT) == nil {
-		<-own // wait for delivery, or the signal could kill coordctl before it reports the last action
+		<-own // wait for delivery; otherwise the signal could kill coordctl before it reports the last action
 	}
 }
 
-// openScreen switches to the alternate screen. It does not query the terminal, because the response may be
-// slow over ssh, or reach the shell after top has exited.
+// openScreen switches to the alternate screen. It does not query the terminal, because the response may be slow
+// over ssh, and might even reach the shell after top has exited.
 func openScreen() (tcell.Screen, error) {
 	tty, err := tcell.NewDevTty()
 	if err != nil { // su -c leaves a command without a controlling terminal
@@ -280,7 +280,8 @@ func (t *terminal) handleSignal(sig os.Signal) error {
 			return nil
 		}
 		t.suspend()
-		// Use SIGSTOP, because Go never removes its SIGTSTP handler, so SIGTSTP can no longer stop the process.
+		// Use SIGSTOP. SIGTSTP can no longer stop the process, because Go never removes its handler for that
+		// signal.
 		t.stopping = syscall.Kill(0, syscall.SIGSTOP) == nil
 	case syscall.SIGCONT:
 		t.suspend() // if another process sent SIGSTOP, the shell has changed the screen and terminal modes

@@ -36,7 +36,8 @@ func (p *page) object(s *snapshot) {
 	p.history(s.object)
 }
 
-// partSubject returns the subject for a row on an object's page. session is zero if the row refers to no session.
+// partSubject returns the subject for a row on an object's page. Pass a zero session ID if the row refers to no
+// session.
 func (p *page) partSubject(id string, session uint64, client string) *subject {
 	about := *p.about
 	about.id, about.session, about.client = id, session, client

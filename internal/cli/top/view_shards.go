@@ -2,7 +2,7 @@ package top
 
 import "coordd.dev/internal/humanize"
 
-// shards shows a set of shards in place of its semaphore.
+// shards renders a shard set. It is used instead of the ordinary page for the set's semaphore.
 func (p *page) shards(s *humanize.ShardSet) {
 	p.print(styleHeading, "Shards "+quote(s.Name)+": "+s.Summary())
 	styles := map[humanize.Severity]style{humanize.Info: stylePlain, humanize.Warning: styleWarning, humanize.Danger: styleDanger}

@@ -66,8 +66,8 @@ func (g *graph) objectOf(e *coordv1.ContentionEdge) string {
 	return objectName(o.GetKind(), o.GetName())
 }
 
-// edgeItem adds a selectable row whose subject is the edge's object and session. An edge can appear in
-// several sections, so section is included in the row's id to make it unique.
+// edgeItem adds a selectable row whose subject is the edge's object and session. An edge can appear in several
+// sections, so the row's id includes the section name to make it unique.
 func (g *graph) edgeItem(section string, e *coordv1.ContentionEdge, text string) {
 	o, st := g.contended[e.GetObject()], stylePlain
 	if e.GetCycle() > 0 {

@@ -50,7 +50,8 @@ func (c *call) needsCurrent() bool { return c.oneSession || c.hold != nil && c.r
 
 func (c *call) isHeld() bool { return c != nil && c.phase == held }
 
-// lostEvent returns the Lost event for a call that tried to use the hold c after it ended. c may be nil.
+// lostEvent returns the Lost event for a call that tried to use a hold that has ended. The receiver is that hold,
+// and may be nil.
 func (c *call) lostEvent() Event {
 	e := Event{Status: Lost, Reason: ReasonEnded}
 	if c != nil && c.reason != 0 {

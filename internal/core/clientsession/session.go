@@ -40,7 +40,7 @@ type Session struct {
 	inDoubt  []*call    // that session's unresolved calls, in ID order
 
 	notBefore     time.Duration // no session is opened before this time
-	restsForLease bool          // notBefore is when the old lease expires; a new call cancels this delay
+	restsForLease bool          // notBefore is the old lease's expiry; a new call cancels this delay
 	closeCall     *call         // the Close call, or nil
 	closed        bool          // Close is complete
 }

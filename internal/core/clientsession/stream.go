@@ -137,12 +137,11 @@ func (s *Session) settleWithoutEffect(c *call) {
 	}
 }
 
-// resume arranges to resend every op whose sequence number is greater than last. If the user has
-// cancelled one of those calls in the meantime, the call finishes immediately instead of being resent.
+// resume arranges to resend every op whose sequence number is greater than last. If the user has cancelled one of
+// those calls since it was first sent, the call finishes immediately instead of being resent.
 //
-// If the cluster has no record of a call that it granted earlier, resume treats the session as lost,
-// because the cluster must have lost committed data. This can happen if the disks of a majority of
-// nodes were rolled back.
+// If the cluster has no record of a call that it granted earlier, resume treats the session as lost, because the
+// cluster must have lost committed data. This can happen if the disks of a majority of nodes were rolled back.
 func (s *Session) resume(now time.Duration, last uint64) {
 	// order-free: any match gives the same result
 	for seq, c := range s.current.bySeq {

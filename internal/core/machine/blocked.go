@@ -11,8 +11,8 @@ import (
 // as runnable. The code in this file avoids rechecking all those arms (rule H4). It looks up only the few
 // arms needed to show that the waiter is still blocked.
 
-// smallLockAll is the size up to which all of a LockAll's arms are checked every time. For so few arms,
-// that is cheaper than tracking which ones are unchecked.
+// If a LockAll has at most smallLockAll arms, all of them are checked every time. For so few arms, that is cheaper
+// than tracking which ones are unchecked.
 const smallLockAll = 8
 
 // stillBlocked checks a few arms of a waiter that is marked as runnable, and reports whether they prove
@@ -50,8 +50,8 @@ func asksForLess(a, b *core.Arm) bool {
 	return cmp.Or(cmp.Compare(a.N, b.N), cmp.Compare(len(a.Value), len(b.Value))) < 0
 }
 
-// lockAllBlocked reports whether any of a LockAll's unchecked arms is blocked. An arm that can proceed is
-// not checked again until recheckArm requests it, or until all the other arms can proceed too.
+// lockAllBlocked reports whether any of a LockAll's unchecked arms is blocked. Once an arm is found to be ready, it
+// is skipped until recheckArm is called for it or all the other arms are ready too.
 func (m *Machine) lockAllBlocked(id core.ID, w *waitqueue.Waiter) bool {
 	arms, ok := m.uncheckedArms[id]
 	if !ok {

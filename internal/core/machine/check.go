@@ -83,8 +83,8 @@ func (c *checker) sessions() {
 	}
 }
 
-// keySession checks that a key session holds its lock, or is a queued client (a place) waiting for
-// it (J12).
+// keySession checks that a key session either holds its lock or is waiting for it (J12). A waiting key session
+// represents a queued client, also called a place.
 func (c *checker) keySession(s core.SessionID, l session.Lease, st session.State) {
 	id, want := core.ID{Session: s, Seq: keySeq}, keyWait(l.Key.Name).Arms
 	h, holds := c.m.sessions.Hold(id)
@@ -284,7 +284,7 @@ func (c *checker) condWaits(id core.ID, w *waitqueue.Waiter) {
 func (c *checker) couldProceed(id core.ID, w *waitqueue.Waiter) bool {
 	n := 0
 	for i := range w.Arms {
-		// If the object's timer is due, the timer was deferred (see MaxTimersPerEntry), so the arm may still wait.
+		// An arm may still be waiting if its object's timer is due but has been deferred (see MaxTimersPerEntry).
 		if c.m.canProceed(id, w, i) && c.m.timers.get(w.Arms[i].On) > c.m.clock {
 			n++
 		}

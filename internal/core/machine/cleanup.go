@@ -133,7 +133,8 @@ func (m *Machine) revokeSessions(c *RevokeSessions) (r StepResult) {
 	return r
 }
 
-// isReliedOn reports whether a program may be relying on a session, because the session has a hold or unfinished tasks.
+// isReliedOn reports whether a session has a hold or unfinished tasks, in which case a program may be relying on
+// it.
 func (m *Machine) isReliedOn(s core.SessionID) bool {
 	if key := m.sessions.Key(s); key != nil {
 		return !key.Place

@@ -54,9 +54,9 @@ func (m *Machine) signal(id core.ID, on core.Object, n int64) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: m.wakeWaiters(on, n)})
 }
 
-// wakeWaiters moves up to n waiters from a condition variable's queue to their lock's queue, and
-// returns how many it moved. If n is 1, the waiter remembers the condition variable, so that the
-// signal can be passed to another waiter if this one ends before acquiring the lock.
+// wakeWaiters moves up to n waiters from a condition variable's queue to their lock's queue, and returns how many
+// it moved. If n is 1, the moved waiter records which condition variable signalled it. If that waiter ends before
+// acquiring the lock, the signal can then be passed to another waiter.
 func (m *Machine) wakeWaiters(on core.Object, n int64) (woken int64) {
 	for woken < n {
 		id, ok := m.queues.Head(on, core.SideNone)

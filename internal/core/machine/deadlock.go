@@ -63,10 +63,10 @@ const (
 	minSearchEdges = 64    // budget of the first attempt, in each direction
 	maxSearchEdges = 4_096 // budget of the last attempt, in each direction
 
-	// Once the searches in an entry have followed longEntryEdges edges, each further search makes a single
-	// attempt with a budget of shortSearchEdges. That is enough for a cycle of three waits that are alone
-	// in their queues. Once the total reaches maxEntryEdges, a search checks only whether a wait is
-	// blocked by a hold that the wait itself promises to keep.
+	// These limits bound the total work of the searches in one log entry. Once they have followed longEntryEdges
+	// edges, each further search makes a single attempt with a budget of shortSearchEdges. That is enough to find a
+	// cycle of three waits, if each is the only waiter in its queue. Once the total reaches maxEntryEdges, a search
+	// checks only whether a wait is blocked by a hold that the wait itself promises to keep.
 	longEntryEdges   = 8_192
 	maxEntryEdges    = 24_576
 	shortSearchEdges = 16

@@ -5,9 +5,9 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// A graph is the part of the wait-for graph that a search has explored. Its nodes are waits, holds,
-// and places (positions in queues). A place depends on the waiter in it and on the place ahead of
-// it. The number of edges is therefore linear in a queue's length, rather than quadratic.
+// A graph is the part of the wait-for graph that a search has explored. Its nodes are waits, holds, and places
+// (positions in queues). A place has only two dependencies: the waiter that occupies it, and the previous place in
+// the queue. The number of edges is therefore linear in a queue's length, rather than quadratic.
 type graph struct {
 	m       *Machine
 	nodes   []node
@@ -74,12 +74,12 @@ func (n *node) stuck() bool {
 }
 
 // search explores either all dependencies of the given waits or all their dependents. Either direction is
-// sufficient, and one often needs only a few edges while the other needs thousands. The search therefore
-// tries both with a small budget before raising the budget. If both exceed the final budget, search
-// returns false, and the graph shows only whether each wait blocks itself.
+// sufficient, but one may need only a few edges while the other needs thousands. The search therefore tries both
+// directions with a small budget before raising the budget. If both exceed the final budget, search returns false,
+// and the graph shows only whether each wait blocks itself.
 //
-// If there is a single root, the caller can pass its arms; otherwise arms must be nil. If isAcyclic rules
-// out a cycle for these arms, the returned graph is empty.
+// If there is a single root, the caller can pass its arms; otherwise arms must be nil. If isAcyclic rules out a
+// cycle for these arms, the returned graph is empty.
 func (m *Machine) search(roots []core.ID, arms []core.Arm) (g *graph, whole bool) {
 	limit := m.searchLimit()
 	for left := min(minSearchEdges, limit); 0 < left && left <= limit; left *= 8 {
@@ -159,8 +159,9 @@ func (g *graph) addEdge(from, arm, to int, held int64) {
 	}
 }
 
-// conflictWeight returns how much a held arm (the second argument) blocks a waiting arm (the first). The
-// result is 0 if the two are compatible, the number of held permits for a semaphore, and 1 otherwise.
+// conflictWeight measures the conflict between a waiting arm (the first argument) and a held arm (the second). It
+// returns 0 if the arms are compatible. Otherwise it returns the number of held permits for a semaphore, and 1 for
+// any other kind of object.
 func conflictWeight(a, of core.Arm) int64 {
 	switch {
 	case a.Shared && of.Shared:
@@ -332,8 +333,8 @@ func (g *graph) addOwnHolds(i int) {
 	}
 }
 
-// addEdgesToHold adds an edge to a hold from each of a wait's arms that conflicts with the given
-// held arm.
+// addEdgesToHold finds the arms of a wait that conflict with the given held arm, and adds an edge from each of them
+// to the hold.
 func (g *graph) addEdgesToHold(wait core.ID, hold int, of core.Arm) {
 	if !of.On.Kind.CanDeadlock() {
 		return
@@ -347,7 +348,8 @@ func (g *graph) addEdgesToHold(wait core.ID, hold int, of core.Arm) {
 	})
 }
 
-// addArmEdges adds an edge to the given node from each of a wait's arms for which depends returns true.
+// addArmEdges calls depends for each of a wait's arms. If it returns true, addArmEdges adds an edge from that arm
+// to the given node.
 func (g *graph) addArmEdges(wait core.ID, to int, depends func(*core.Arm) (held int64, ok bool)) {
 	from := g.node(nodeKey{id: wait})
 	for arm := range g.nodes[from].arms {

@@ -107,8 +107,8 @@ func (s *objectSearch) addNamedHolds(on core.Object) bool {
 	return false
 }
 
-// nextHolder returns an object's first holder whose ID is at least from. The object must be of a kind that
-// can deadlock.
+// nextHolder returns an object's first holder with an ID greater than or equal to the given one. The object must be
+// of a kind that can deadlock.
 func (m *Machine) nextHolder(on core.Object, from core.ID) (core.ID, bool) {
 	if on.Kind == core.Lock || on.Kind == core.Semaphore {
 		return m.locks.NextHolder(on, from)

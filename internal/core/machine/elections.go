@@ -8,8 +8,8 @@ import (
 
 // This file implements the ops that change an election leader's value or transfer its leadership.
 
-// electionHold returns the election hold that belongs to another call in the same session. If there is
-// no such hold, it responds to the requesting call.
+// electionHold returns the election hold that belongs to another call in the same session. If there is no such
+// hold, it rejects the requesting call and returns false.
 func (m *Machine) electionHold(id core.ID, to core.Seq) (session.Hold, bool) {
 	if m.tooManyCalls(id, m.maxCallsForResult()) {
 		return session.Hold{}, false

@@ -15,8 +15,8 @@ import (
 // serveRunnable checks each marked waiter. If the waiter can proceed, unpark dequeues it and marks the
 // waiters that are next in line. Finally, commit grants the request.
 
-// A mark records that a waiter might be able to proceed. Marks are sorted by highest priority, then by
-// lowest ticket.
+// A mark records that a waiter might be able to proceed. Marks are sorted by descending priority, then by ascending
+// ticket.
 type mark struct {
 	priority int32
 	ticket   uint64

@@ -15,8 +15,8 @@ import (
 // This file plans the effect of a Redis client's op. It never modifies the state, so the leader can use
 // it to reject an op without writing a log entry (rule R7).
 
-// twinAge is the maximum age of a key that is reported in keyop.Key.Twin when a Take is rejected. A twin
-// is a key that holds the lock and has the same owner and value as the Take.
+// twinAge is the maximum age of a twin. A twin is a key that holds the lock that a rejected Take requested, and has
+// the same owner and value as that Take. Older twins are not reported in keyop.Key.Twin.
 const twinAge = int64(time.Second)
 
 // A KeyCheck predicts the outcome of a Redis client's op.
@@ -69,7 +69,7 @@ func (m *Machine) firstHold(name string) (core.ID, session.Hold, bool) {
 	return core.ID{}, session.Hold{}, false
 }
 
-// planKeyOp returns the result that an op would have, without the sessions and tokens of new keys.
+// planKeyOp returns the result that an op would have. The result omits the sessions and tokens of new keys.
 func (m *Machine) planKeyOp(op *keyop.Op, elapsed int64) keyop.Result {
 	if !op.Valid() {
 		return keyop.Result{Status: keyop.Invalid}
@@ -183,7 +183,7 @@ func (m *Machine) planFreeLock(op *keyop.Op, name string) keyop.Key {
 	return k
 }
 
-// overdue is the remaining time reported for a hold that has expired but is not removed until the next entry.
+// overdue is the remaining time to report for an expired hold that will not be removed until the next entry.
 const overdue = time.Nanosecond
 
 // holdRemaining returns the time from now until a hold expires, unless its session is renewed. It

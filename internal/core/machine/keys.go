@@ -178,9 +178,9 @@ func (m *Machine) leaveKeys(op *keyop.Op, keys []keyop.Key) {
 	}
 }
 
-// confirms reports whether the response to an op could tell a client that it holds the key k. The op must
-// be one that changes no key. If the response to the client's Take was lost, the client can still learn in
-// this way that it holds the key (rule R6).
+// confirms reports whether the response to an op could tell a client that it holds the key k. Call it only for ops
+// that change no key. A client can learn from such a response that it holds the key, even if the response to its
+// Take was lost (rule R6).
 func (m *Machine) confirms(op *keyop.Op, k *keyop.Key) bool {
 	return k.Holder == keyop.HolderKey && (k.Applied || op.Reveal) && !m.sessions.Key(k.Session).Confirmed
 }
@@ -243,8 +243,8 @@ func (m *Machine) savedKeys() (keys []savedKey) {
 	return keys
 }
 
-// restoreKeys recreates a backup's keys in new sessions, with their full TTL (rule R17). The keys keep
-// their tokens, so that a fenced resource rejects a key whose lock has had another holder since the
+// restoreKeys recreates a backup's keys in new sessions, with their full TTL (rule R17). The keys keep their
+// original tokens. A fenced resource therefore rejects a restored key if another client has held the lock since the
 // backup was taken.
 func (m *Machine) restoreKeys(keys []savedKey) {
 	for _, k := range keys {

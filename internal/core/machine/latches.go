@@ -7,8 +7,8 @@ import (
 
 // This file implements the ops on wait groups and onces.
 
-// addToWaitGroup adds delta to a wait group's counter. A negative delta frees resources, so it raises the
-// limit on the session's open calls to twice MaxOpenCalls.
+// addToWaitGroup adds delta to a wait group's counter. Because a negative delta frees resources, such a call has a
+// higher limit on the session's open calls: twice MaxOpenCalls.
 func (m *Machine) addToWaitGroup(id core.ID, on core.Object, delta int64) {
 	limit := m.maxCallsForResult()
 	if delta < 0 {

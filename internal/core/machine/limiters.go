@@ -87,8 +87,8 @@ func (m *Machine) expectedWait(w *waitqueue.Waiter) int64 {
 	return m.limiters.ExpectedWait(a, m.queues.Demand(a.On))
 }
 
-// limiterDueAt returns when a limiter's first waiter or reservation gets its tokens, or when the idle
-// limiter will be removed.
+// limiterDueAt returns the time at which a limiter's first waiter or reservation will get its tokens. If the
+// limiter is idle, it returns the time at which the limiter will be removed.
 func (m *Machine) limiterDueAt(on core.Object) core.Clock {
 	head, hasWaiters := m.queues.Head(on, core.SideNone)
 	at := m.limiters.DueAt(on, hasWaiters)
@@ -106,7 +106,8 @@ func (m *Machine) limiterDueAt(on core.Object) core.Clock {
 }
 
 // fireLimiter handles a limiter's timer. If a reservation is due, fireLimiter consumes its tokens. Otherwise it
-// marks the limiter, and serveRunnable then serves the waiters or removes the limiter, and sets the timer again.
+// marks the limiter for serveRunnable. That method either serves the waiters or removes the limiter, and then
+// updates the timer.
 func (m *Machine) fireLimiter(on core.Object) {
 	if m.limiters.Settle(on) {
 		m.updateTimer(on)

@@ -28,8 +28,8 @@ const (
 	MaxWaiters      = 100_000                     // waiting arms per object
 	MaxEndsPerEntry = 4_096                       // session expirations per entry; the rest are deferred
 
-	// maxExpiryChanges limits the changes that expirations cause in one entry. Once an entry reaches the limit, it
-	// defers the remaining expirations. An expired hold causes one change for each of its objects.
+	// maxExpiryChanges limits the number of changes that expirations may cause in one entry. Once the limit is
+	// reached, the remaining expirations are deferred. An expired hold causes one change for each of its objects.
 	maxExpiryChanges = 8_192
 
 	// MaxTimersPerEntry limits how many object timers fire in one entry. The rest are deferred to the
@@ -298,9 +298,9 @@ func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 	return answers
 }
 
-// expire processes all due expirations, and only then grants the objects that have become free (rule
-// A2). It ends expired sessions and deletes old session records. Once it reaches MaxEndsPerEntry or
-// maxExpiryChanges, it defers the rest to the next entry.
+// expire processes the expirations that are due, and only then grants the objects that have become free (rule A2).
+// It ends expired sessions and deletes old session records. Once it reaches MaxEndsPerEntry or maxExpiryChanges, it
+// defers the remaining expirations to the next entry.
 func (m *Machine) expire() {
 	for n := 0; n < MaxEndsPerEntry; {
 		id, ok := m.sessions.Due(m.clock)
