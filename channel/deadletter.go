@@ -18,8 +18,8 @@ import (
 // such source has two backlogs: one with its codec, and one with anyCodec.
 type backlog struct{ deadLetter, codec, source string }
 
-// anyCodec is the codec of the backlog that lists a source channel regardless of its real codec. The value
-// is a control character, so it cannot collide with the name of a real codec.
+// anyCodec is a wildcard codec. It lets the backlogs of a dead-letter channel be listed regardless of their real
+// codecs. The value is a control character, so it cannot collide with the name of a real codec.
 const anyCodec = "\x00"
 
 func (a backlog) Compare(b backlog) int {

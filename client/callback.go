@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file tracks running user functions, so that Close can wait for them and hung ones are logged.
+// This file tracks running user functions, so that Close can wait for them and the client can log those that hang.
 
 // hungAfter is how long a function may run after its context is cancelled before it is considered hung.
 const hungAfter = 5 * time.Second
@@ -29,9 +29,9 @@ func (s *session) endCallback() {
 	s.callbacks.done()
 }
 
-// callBack calls f, which works under h until ctx is cancelled, and returns f's error. A concurrent
-// Close waits for f to return. If the client is already closing, callBack returns ErrClientClosed
-// without calling f.
+// callBack calls f and returns its error. The function f does the work that h protects, and is expected to stop
+// when ctx is cancelled. A concurrent Close waits for f to return. If the client is already closing, callBack
+// returns ErrClientClosed without calling f.
 func (h *hold) callBack(ctx context.Context, f func() error) error {
 	if !h.session.beginCallback() {
 		return ErrClientClosed
@@ -41,8 +41,8 @@ func (h *hold) callBack(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// warnIfHung logs a warning if the function that works under h ignores the cancellation of ctx. Call
-// stop when the function returns.
+// warnIfHung logs a warning if the user function that runs while h is held ignores the cancellation of ctx. Call
+// stop when that function returns.
 func (h *hold) warnIfHung(ctx context.Context) (stop func()) {
 	return afterDelay(ctx, hungAfter, func() {
 		if !errors.Is(h.endError(), ErrReleased) { // a job may continue after acknowledging itself

@@ -327,7 +327,7 @@ func (e *unreachableError) Parts() *operror.Error {
 	return operror.New("", b.String(), e.hint())
 }
 
-// hint returns what the user can do, unless the error already says what is wrong.
+// hint suggests what the user can do about the error. It returns "" if the error already says what is wrong.
 func (e *unreachableError) hint() string {
 	if e.answered || e.otherCluster || slices.ContainsFunc(e.faults, endpointFault.isTLS) {
 		return ""

@@ -45,7 +45,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	}
 	var err error
 	select {
-	case <-noHolds: // even if ctx is done too
+	case <-noHolds: // report success even if ctx is also done
 	default:
 		err = contextEnded(ctx, "shut down: some holds have not been released or tasks are still running", nil)
 	}
@@ -88,7 +88,7 @@ func (s *session) close() {
 	close(s.closed)
 }
 
-// delayShutdown makes Shutdown wait until finished is called. Calling it again has no effect.
+// delayShutdown makes Shutdown wait until finished is called. The finished function is idempotent.
 func (s *session) delayShutdown() (finished func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,7 +122,7 @@ func (s *session) endWork() bool {
 		return false
 	}
 	s.drain()
-	s.protocol.Advance(s.clock.now()) // so that expired holds are not reported as lost to Close
+	s.protocol.Advance(s.clock.now()) // report expired holds as expired, not as lost because of Close
 	for _, c := range s.calls {
 		if c.hold != nil && c.hold.lease == nil {
 			s.protocol.End(c.id) // cancel explicitly, or an in-flight grant would count as used

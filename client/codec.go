@@ -82,7 +82,7 @@ func (h handleConfig) codecOrJSON() Codec {
 	return h.codec
 }
 
-// encode returns a value as the cluster stores it.
+// encode converts v to the bytes that the cluster stores.
 func encode[T any](s *session, c Codec, v T) ([]byte, error) {
 	b, err := c.Marshal(v)
 	if err != nil {
@@ -112,8 +112,7 @@ func validateCodec(c Codec) error {
 	return nil
 }
 
-// encodeKey returns the key of a map as text, in the form that encoding/json gives to the keys of
-// an object.
+// encodeKey converts a map key to text, in the same way that encoding/json encodes object keys.
 func encodeKey(key any) (string, error) {
 	s, err := textOfKey(key)
 	switch {

@@ -14,9 +14,12 @@ func (e *condRelease) Error() string {
 
 func (e *condRelease) Unwrap() error { return context.Canceled }
 
-// survivingRelease returns a context like ctx that is not cancelled when a Cond releases the given lock,
-// in this wait or an earlier one. Because ctx is then already done, the returned context follows the
-// remaining reasons to cancel it: its deadline, its other holds, and the context that they were added to.
+// survivingRelease returns a context like ctx, except that it is not cancelled when a Cond releases the given lock,
+// in this wait or an earlier one.
+//
+// Such a release cancels ctx, so ctx cannot signal any later cancellation. The returned context therefore watches
+// the other causes directly: the deadline of ctx, the other holds in ctx, and the parent context to which the holds
+// were added.
 func (s *session) survivingRelease(ctx context.Context, lock Ref) (_ context.Context, stop context.CancelFunc) {
 	if lineageOf(ctx) == nil {
 		return ctx, func() {}
@@ -55,8 +58,9 @@ func (s *session) survivingRelease(ctx context.Context, lock Ref) (_ context.Con
 	}
 }
 
-// causesOf returns the contexts whose cancellation cancels ctx, if ctx comes from hold.within. The list is
-// incomplete if the program has derived ctx from a hold's context with its own way to cancel it.
+// causesOf returns the contexts whose cancellation also cancels ctx. It can find them only if ctx comes from
+// hold.within. The list is incomplete if the program has derived ctx from a hold's context and added another way to
+// cancel it, for example with context.WithCancel.
 func causesOf(ctx context.Context) (causes []context.Context, complete bool) {
 	switch l := lineageOf(ctx); {
 	case l == nil || l.hold == nil:

@@ -134,7 +134,7 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 	if !errors.Is(ended, ErrReleased) {
 		s.finished = job
 	}
-	if ended != nil { // Close waits only until this call returns
+	if ended != nil { // acknowledge now, because Close stops waiting when run returns
 		s.acknowledge()
 	}
 }

@@ -79,7 +79,7 @@ type lineage struct {
 	remote holdRef // set if hold is nil
 	next   *lineage
 
-	// If hold.within has created the entry, parent is its argument and child is its result.
+	// If hold.within created this entry, parent is the context passed to it and child is the context it returned.
 	parent, child context.Context //nolint:containedctx // see survivingRelease
 }
 

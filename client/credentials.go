@@ -95,8 +95,8 @@ func credentialsFault(err error) string {
 	return ""
 }
 
-// noteCredentialsFault remembers err if it is a token or certificate error. Other errors do not erase
-// it, because attempts on a slow network alternate between a rejection and a timeout.
+// noteCredentialsFault records err if it is a token or certificate error. Other errors do not erase the recorded
+// error, because on a slow network, attempts alternate between being rejected and timing out.
 func (s *session) noteCredentialsFault(err error) {
 	if text := credentialsFault(err); text != "" {
 		s.rejection.Store(&text)

@@ -154,7 +154,7 @@ type delegation struct {
 	plain, delegated *acquireRequest
 
 	unlockedAt time.Duration // clock reading at the last Unlock
-	backOff    int           // number of Lock calls that skip delegation after it was wasted
+	backOff    int           // how many Lock calls skip delegation after a retained lock went unused
 	plainLeft  int           // Lock calls remaining until delegation is requested again
 }
 

@@ -130,7 +130,7 @@ type flightCaller struct {
 	result chan flightResult // buffered
 }
 
-// A flightResult has one of its fields set.
+// A flightResult is the outcome for one caller. Only one of its fields is set.
 type flightResult struct {
 	value    json.RawMessage
 	err      error

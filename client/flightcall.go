@@ -25,8 +25,8 @@ import (
 // detected when its goroutine's turn comes.
 const (
 	declareAfter = 100 * time.Millisecond
-	declareTurn  = 500 * time.Millisecond // on average
-	maxDeclaring = 8                      // per key
+	declareTurn  = 500 * time.Millisecond // average length of a turn
+	maxDeclaring = 8                      // maximum number of concurrent extra requests per key
 )
 
 // A flightCall fetches results on behalf of all local callers of one key. Its goroutine exits when the
@@ -40,7 +40,7 @@ type flightCall struct {
 	key       string
 	once      *Once
 	cancel    context.CancelFunc
-	declaring chan struct{} // a semaphore of maxDeclaring
+	declaring chan struct{} // semaphore for maxDeclaring
 	declarers atomic.Int64  // callers that have or want a turn
 	joins     chan struct{} // see notify
 
@@ -73,7 +73,8 @@ func (c *flightCall) latestCaller() uint64 {
 	return c.joined
 }
 
-// detached returns a context with the values of ctx for work that may outlast its caller.
+// detached returns a context for work that may outlast its caller. The context keeps the values of ctx, except for
+// the lineage, and is never cancelled.
 func detached(ctx context.Context) context.Context {
 	return ContextWithoutLineage(context.WithoutCancel(ctx))
 }
@@ -177,8 +178,8 @@ func (c *flightCall) unlist() {
 	}
 }
 
-// isolate moves all current and future callers away from a hung function. Only the runner stays,
-// because its function must not be called twice concurrently.
+// isolate is called when a function hangs. It makes current and future callers use a new flightCall. Only the
+// caller that supplied the function (runner) stays, because its function must not be called twice concurrently.
 func (c *flightCall) isolate(runner *flightCaller) {
 	c.group.mu.Lock()
 	defer c.group.mu.Unlock()

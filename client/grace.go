@@ -107,8 +107,8 @@ func (h *hold) answerContext(ctx context.Context) (_ context.Context, stop conte
 	return outlasting(ctx)
 }
 
-// boundByLease runs an operation on h, and interrupts it if there is still no response settleTimeout
-// after h's lease has ended. The delay lets a replacement session report the actual outcome.
+// boundByLease runs an operation on h. If there is still no response when h's lease has been over for
+// settleTimeout, it interrupts the operation. The delay lets a replacement session report the actual outcome.
 func (h *hold) boundByLease(ctx context.Context, op string, call func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -13,9 +13,9 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// The cluster recalls every hold that it grants to a revoked session. If a hold is revoked within
-// instantRecall, the client therefore checks its session by renewing the lease. Otherwise it would keep
-// acquiring and losing holds until the next regular renewal.
+// The cluster immediately recalls every hold that it grants to a revoked session. So if a hold is revoked within
+// instantRecall of its grant, the client renews its lease to check whether the whole session was revoked. Otherwise
+// the client would keep acquiring and losing holds until the next regular renewal.
 const instantRecall = 100 * time.Millisecond
 
 // A hold is the internal state behind a [Hold], [Leadership], [Delivery] or locked Mutex. The session
@@ -200,8 +200,8 @@ func (h *hold) releaseAndWait(ctx context.Context, mode unlockMode) error {
 	return nil
 }
 
-// owesLockDelay reports whether h was revoked and has a lock delay. The cluster skips that delay for a
-// hold that is released as unused, so such a delivery cannot be requeued.
+// owesLockDelay reports whether h was revoked and has a lock delay. Such a hold must not be released as unused,
+// because the cluster would then skip the delay. If h is a delivery, it therefore cannot be requeued.
 func (h *hold) owesLockDelay() bool { return h.isRevoked() && h.request.lockDelay() > 0 }
 
 func (h *hold) isRevoked() bool {

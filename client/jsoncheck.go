@@ -50,10 +50,10 @@ func checkJSON[T any](s *session, v T, data []byte) error {
 type jsonLoss struct {
 	types    *jsonTypes
 	custom   bool   // some part has a custom marshaler or unmarshaler
-	novel    bool   // such a part sets a field for the first time
+	novel    bool   // setsNewField returned true for one of those parts
 	survives bool   // at least some content is encoded
 	suspect  bool   // the JSON may not be decodable
-	what     string // the first loss, and its remedy
+	what     string // describes the first loss and how to fix it
 }
 
 // walk visits the parts of v that encoding/json encodes. The untyped flag means that v will be decoded

@@ -71,12 +71,14 @@ func (t *jsonType) usesMarshaler(v reflect.Value) bool {
 	return t.marshals || t.pointerMarshals && v.CanAddr()
 }
 
-// setsNewField reports whether v, or one of its fields, is nonzero for the first time. Zero values
-// survive most broken marshalers, so earlier round trips say nothing about such a value.
+// setsNewField reports whether v, or one of its fields, is nonzero for the first time. Most broken marshalers
+// handle zero values correctly, so earlier round trips do not show that the nonzero value will survive.
 func (t *jsonType) setsNewField(v reflect.Value) bool {
 	var bits uint64
 	switch {
-	case v.CanAddr() && !t.marshals: // reading v could race with methods that hold a lock; a value receiver copies v anyway
+	// Skip v, because reading it could race with methods that modify it under a lock. If the marshaler has a value
+	// receiver, reading is safe, because calling the marshaler copies v anyway.
+	case v.CanAddr() && !t.marshals:
 	case v.Kind() == reflect.Struct:
 		for i := range v.NumField() {
 			if !v.Field(i).IsZero() {
@@ -95,8 +97,8 @@ func (t *jsonType) isSampled() bool {
 	return n <= firstRoundTrips || n%roundTripInterval == 0
 }
 
-// roundTripLoss describes what a receiver of the same type would miss of v, whose encoding is data. It
-// returns "" if v survives.
+// roundTripLoss describes which part of v is lost when data, the encoding of v, is decoded into the same type. It
+// returns "" if nothing is lost.
 //
 // The decoded value cannot simply be compared with v, because caches, locks and equivalent internal
 // representations would differ. Instead, it must produce the same JSON and have the same exported

@@ -10,15 +10,16 @@ const (
 	// tryTimeout is how long a Try method normally waits for a response if its context has no deadline.
 	tryTimeout = time.Second
 
-	// A call may wait for an earlier commit, and may need two commits of its own.
+	// latencyFactor scales the commit latency to a timeout. A call may have to wait for an earlier commit, and may
+	// then need two commits of its own.
 	latencyFactor = 4
 
 	maxScaledTimeout = 10 * time.Second
 )
 
-// A commitLatency estimates how long the cluster takes to commit a request, from the durations of
-// successful Attach and Renew calls. The estimate is the shorter of the last two calls that did not
-// overlap, so a single outage does not raise it.
+// A commitLatency estimates how long the cluster takes to commit a request. It measures successful Attach and Renew
+// calls, and ignores any call that overlaps the previously measured one. The estimate is the shorter of the last
+// two measurements, so a single outage does not raise it.
 type commitLatency struct {
 	mu       sync.Mutex
 	sampled  bool

@@ -34,8 +34,8 @@ const (
 	// queues handshakes, and if the clients in its queue all started over at once, it would never catch up.
 	maxHandshakeTimeout = time.Minute
 
-	// An unacknowledged TCP write or ping fails after keepaliveTimeout. The pool's links have probes
-	// and almost never ping, because gRPC would close the connection to a node that is merely slow.
+	// A TCP write or ping fails if it is not acknowledged within keepaliveTimeout. The pool's links rely on probes
+	// and almost never ping, because a failed ping makes gRPC close the connection even if the node is merely slow.
 	keepaliveTimeout = 3 * time.Second
 	pooledKeepalive  = time.Minute
 )

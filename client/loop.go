@@ -65,10 +65,12 @@ func (l *loop) do(ctx context.Context, attempt func() error) error {
 	}
 }
 
-// rejected returns the error for a blocking call that the cluster has rejected with err. The cluster
-// does not confirm that it has parked a call, but it rejects a bad call immediately. A call that was
-// still waiting when its first session ended therefore counts as parked. So does the retry of a call
-// whose hold was lost before it could be returned.
+// rejected returns the error for a blocking call that the cluster has rejected with err. The error records whether
+// an earlier attempt was parked, that is, accepted and left waiting in the cluster.
+//
+// The cluster does not confirm that it has parked a call, but it rejects an invalid call immediately. The client
+// therefore considers a call parked if it was still waiting when its first session ended. The same applies if the
+// call was granted a hold, but lost the hold before returning it.
 func (c *call) rejected(err error) error {
 	if c.accepted {
 		return retry.AfterParking(err)

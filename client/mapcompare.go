@@ -19,10 +19,10 @@ const deniedReadInterval = time.Minute
 
 // compare executes a CompareAndSwap, or a CompareAndDelete if new is nil.
 //
-// The cluster compares bytes, but one value has many JSON encodings. If the comparison fails, compare
-// therefore reads the stored bytes, and retries with them if they are another encoding of old. A true
-// result takes effect at the last attempt, and a false one at the last read. The loop repeats only if
-// another write has succeeded between a read and the next attempt.
+// The cluster compares bytes, but one value has many JSON encodings. So if the comparison fails, compare reads the
+// stored bytes. If they are another encoding of old, it retries with those bytes. A call that returns true is
+// linearized at its last comparison, and a call that returns false at its last read. The loop repeats only if
+// another write has succeeded between a read and the next comparison.
 func (m *Map[K, V]) compare(ctx context.Context, action string, verb coordv1.MapVerb, key K, old, new *V) (bool, error) {
 	op, err := m.keyOp(action, verb, key, old, new)
 	if err != nil {
@@ -51,8 +51,8 @@ func (m *Map[K, V]) compare(ctx context.Context, action string, verb coordv1.Map
 	}
 }
 
-// storedBytes returns the value of key after a comparison with rejected has failed, or nil if there is
-// none.
+// storedBytes returns the stored value of key, or nil if there is none. It is called after a failed comparison. The
+// rejected argument is the value that the comparison expected.
 //
 // A comparison requires only the acquire permission. If the client is not allowed to read, it can only
 // have learned the value from LoadOrStore, so storedBytes returns that method's latest result instead.
@@ -123,8 +123,8 @@ func lostInDecoding[V any](ctx context.Context, stored, decoded []byte) string {
 	return ""
 }
 
-// contradicts reports whether decoding has turned p into kept by rounding a number, or by replacing null
-// with a zero value.
+// contradicts reports whether decoding has changed p's value, either by rounding a number or by replacing null with
+// a zero value. The kept argument is the same part after decoding.
 func (p jsonPart) contradicts(kept jsonPart) bool {
 	if p.token == nil {
 		return !kept.isEmpty()
@@ -146,7 +146,8 @@ func (p jsonPart) alter(document []byte) []byte {
 	return slices.Concat(document[:p.start], other, document[p.end:])
 }
 
-// countReplacements counts U+FFFD, with which decoding replaces invalid UTF-8 and unpaired surrogates.
+// countReplacements counts the U+FFFD characters in a document. Decoding substitutes that character for invalid
+// UTF-8 and unpaired surrogates.
 func countReplacements(document []byte) int {
 	return bytes.Count(document, []byte("\uFFFD")) + bytes.Count(bytes.ToLower(document), []byte(`\ufffd`))
 }

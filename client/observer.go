@@ -34,14 +34,14 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	}
 }
 
-// An observer turns the changes of an election into its states, and yields each state once.
+// An observer converts an election's change events into a sequence of states, and yields each state once.
 type observer struct {
 	watcher
 	yield func(Leader, error) bool
 
-	hasState bool   // last is valid
-	last     Leader // the state that was yielded last
-	missed   uint64 // changes that were missed since then
+	hasState bool   // whether the last field is set
+	last     Leader // the most recently yielded state
+	missed   uint64 // number of changes missed since that state was yielded
 }
 
 func newObserver(e *Election, yield func(Leader, error) bool) *observer {
@@ -87,7 +87,7 @@ func (o *observer) currentState(d *coordv1.Description) Leader {
 	return now
 }
 
-// afterChange returns the state after a change. ok is false if the state is still the same.
+// afterChange returns the state after a change. The ok result is false if the change did not affect the state.
 func (o *observer) afterChange(c *coordv1.ObjectChange) (now Leader, ok bool) {
 	switch term := Token(c.GetToken()); c.GetType() {
 	case coordv1.ChangeType_CHANGE_TYPE_GRANTED, coordv1.ChangeType_CHANGE_TYPE_PROCLAIMED:

@@ -137,7 +137,7 @@ func (o *Once) dropWhenDone(dropped *sync.Once, drop func()) {
 	}
 }
 
-// repanic panics if the function did, in this process or another.
+// repanic panics if the Once's function panicked, whether in this process or another.
 func (r *onceResult) repanic() {
 	if r.panicked {
 		panic(string(r.data))
@@ -160,7 +160,7 @@ func (c *resultCache[T]) store(v T) {
 	}
 }
 
-// immutable reports whether callers can change their copies of a value independently.
+// immutable reports whether copies of a value of type t share no mutable memory.
 func immutable(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Map, reflect.Slice, reflect.Interface, reflect.Chan, reflect.Func, reflect.UnsafePointer:

@@ -165,7 +165,7 @@ func WithOnLost(f func(*LostError)) Option { return option(func(c *config) { c.o
 // also does not apply to RWMutex, whose lock can be shared.
 func WithDelegation() Option { return option(func(c *config) { c.delegation = true }) }
 
-// checkDuration returns an error if d is negative or more than most.
+// checkDuration returns an error if d is negative or exceeds the given maximum.
 func checkDuration(what string, d, most time.Duration) error {
 	if d < 0 || d > most {
 		return fmt.Errorf("%w: %s %v is not between 0s and %s", ErrInvalid, what, d, formatDuration(most))

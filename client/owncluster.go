@@ -50,9 +50,9 @@ func (p *pool) cluster() string {
 	return p.own.ID
 }
 
-// isOwn reports whether t's link leads to the client's cluster. A discovered address might lead to an
-// unrelated machine on the client's network. Until the cluster is known, an endpoint must therefore
-// vouch for it.
+// isOwn reports whether t's link leads to the client's cluster. A discovered address might lead to an unrelated
+// machine on the client's network. Until the cluster is known, such an address is therefore trusted only if a
+// configured endpoint in the same cluster names it as the leader.
 func (p *pool) isOwn(t *target) bool {
 	cluster := endpoint.ClusterOf(t.link.status)
 	vouches := func(e *target) bool {
@@ -86,9 +86,10 @@ func (p *pool) mayReplaceOwn(node endpoint.NodeStatus) bool {
 		node.Status.GetProcessId() == "" && slices.Contains(p.members, node.Endpoint)
 }
 
-// followRestore is called when only other clusters respond. It reports whether one of them was restored
-// from a backup of the client's cluster. The client switches to it once a second round of probes agrees,
-// because the other results might be old. followRestore returns an error if switching would be unsafe.
+// followRestore is called when only other clusters respond. It reports whether one of them was restored from a
+// backup of the client's cluster. Because some probe results might be stale, the client switches to the restored
+// cluster only after a second round of probes confirms it. followRestore returns an error if switching would be
+// unsafe.
 func (p *pool) followRestore() (restored bool, err error) {
 	var next endpoint.Cluster
 	switch nodes := p.foreignNodes(); {
@@ -113,16 +114,18 @@ func (p *pool) followRestore() (restored bool, err error) {
 	return next.ID != "", err
 }
 
-// compareEndpoints reports whether the endpoints of a new client are known to belong to one cluster.
-// If not, it compares them in the background. Dead nodes delay that only by about as long as the
-// best target took to respond.
+// compareEndpoints reports whether the endpoints of a new client are known to belong to one cluster. If that is not
+// known yet, it starts comparing them in the background. Before comparing, it waits for unresponsive endpoints, but
+// only for about as long as the best target took to respond.
 func (p *pool) compareEndpoints(best *target) bool {
 	if p.own.compared || p.own.comparing {
 		return p.own.compared
 	}
 	if p.own.candidate.IsZero() {
 		p.own.candidate = p.now
-		for _, t := range p.targets { // nodes that started together have all been unreachable so far
+		// Probe again any node that failed before the best target was dialled. If the nodes started together, it
+		// might be reachable by now.
+		for _, t := range p.targets {
 			stale := t.link.checked.Before(best.link.activity.created) && t.link.closed
 			t.due, t.unsure = stale, t.unsure || stale
 		}
@@ -147,7 +150,7 @@ func (p *pool) compareEndpoints(best *target) bool {
 		p.update(func() {
 			if p.own.comparing, p.own.compared = false, err == nil; err != nil {
 				p.own.candidate = time.Time{}
-				for _, t := range p.targets { // the fix might be a change in DNS or in a load balancer
+				for _, t := range p.targets { // reconnect, because the user might fix the error in DNS or a load balancer
 					p.discard(t.link)
 					t.link.linkState = linkState{closed: true}
 				}
@@ -158,9 +161,9 @@ func (p *pool) compareEndpoints(best *target) bool {
 	return false
 }
 
-// checkSameCluster returns an error if the nodes belong to different clusters. If an endpoint resolves
-// to several IP addresses, the client might connect to any of them, so those that respond in time are
-// compared too.
+// checkSameCluster returns an error if the nodes belong to different clusters. If an endpoint resolves to several
+// IP addresses, the client might connect to any of them. checkSameCluster therefore also compares every such
+// address that responds within the timeout.
 func (p *pool) checkSameCluster(ctx context.Context, nodes []endpoint.NodeStatus, timeout time.Duration) error {
 	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

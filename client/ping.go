@@ -54,16 +54,16 @@ func (c *Client) Ping(ctx context.Context) error {
 	return nil
 }
 
-// ping renews a session that cannot exist. The leader commits that renewal like any other, which
-// proves that it has a quorum. If the call fails, the route might have been stale, so ping retries once.
-// It also follows the client to each new route, because an election can change the route several times.
+// ping renews a session that cannot exist. The leader commits that renewal like any other, which proves that it has
+// a quorum. If the call fails, the route might have been stale, so ping retries once. It also retries whenever a
+// route change interrupts the call, because an election can change the route several times.
 func (c *conn) ping(ctx context.Context) error {
 	c.detectFreeze()
 	c.pool.refresh()
 	req := &coordv1.RenewRequest{Leases: []*coordv1.Lease{{SessionId: math.MaxUint64}}}
 	for retried := false; ; {
 		via, err := c.pool.awaitRoute(ctx)
-		if u, ok := errors.AsType[*unreachableError](err); ok && u.answered { // perhaps to probes from before the ping
+		if u, ok := errors.AsType[*unreachableError](err); ok && u.answered { // the error might predate this ping
 			c.pool.refresh()
 			via, err = c.pool.awaitRoute(ctx)
 		}

@@ -32,9 +32,9 @@ import (
 //   - In a large fleet, whatever is less urgent than a renewal waits for its turn (fleet.go).
 
 const (
-	// A link is slow, and then unresponsive, once it has received nothing for this long although a
-	// response to Status is outstanding. Renewals avoid a slow link, and sessions leave an
-	// unresponsive one. It is closed only when that call times out.
+	// While a Status call is outstanding, a link is considered slow if it has received nothing for slowAfter, and
+	// unresponsive if it has received nothing for unresponsiveAfter. Renewals avoid a slow link, and sessions leave
+	// an unresponsive one. The link is closed only when the Status call times out.
 	slowAfter         = time.Second
 	unresponsiveAfter = 3 * time.Second
 
@@ -64,7 +64,7 @@ type pool struct {
 
 	spread, maxPatience time.Duration // see fleet.go
 	strained            time.Time     // when a renewal was last overdue
-	congested           time.Time     // no link counts as silent until then
+	congested           time.Time     // until this time, no link is considered silent
 
 	healthySince time.Time // zero during an outage, that is, while the route is missing or slow
 	outageSince  time.Time // start of the latest outage, ignoring recoveries that were not stable
@@ -124,7 +124,7 @@ func (p *pool) reconcile() {
 	}
 }
 
-// elapsed reports whether d has passed since start. If not, reconcile runs again when it has.
+// elapsed reports whether d has passed since start. If not, it schedules reconcile to run at start+d.
 func (p *pool) elapsed(start time.Time, d time.Duration) bool {
 	at := start.Add(d)
 	if at.After(p.now) && at.Before(p.next) {

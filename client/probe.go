@@ -21,16 +21,16 @@ type linkState struct {
 
 	asked     time.Time // when the outstanding Status call began; zero if there is none
 	checked   time.Time // when the latest Status call ended
-	overdue   time.Time // when a call was first found to be slow, since the link last received anything
+	overdue   time.Time // when a call was found to be overdue; obsolete once the link receives anything
 	awaiting  bool      // an AwaitLeader call is in flight
 	resolving bool      // a call of hasMoved is in flight
 	moved     bool      // the result of hasMoved
-	doubtful  bool      // the network might have forgotten the connection since the latest Status call ended
+	doubtful  bool      // the network might have dropped the connection since the latest Status call ended
 	stopProbe context.CancelFunc
 	closed    bool
 }
 
-// A leadership is a node's knowledge of the leader. It is zero if the node knows none.
+// A leadership is what a node knows about the leader. It is the zero value if the node knows of no leader.
 type leadership struct {
 	known bool
 	self  bool // the node has been elected, although it might not have committed an entry yet
@@ -45,12 +45,13 @@ func newLeadership(self bool, term uint64, addr string) leadership {
 	return leadership{known: true, self: self, term: term, addr: addr}
 }
 
-// silentFor reports whether l owes a response to Status, and has received nothing at all for d.
+// silentFor reports whether l has an outstanding Status call and has received nothing at all for d.
 func (p *pool) silentFor(l *link, d time.Duration) bool {
 	return !l.asked.IsZero() && p.elapsed(later(l.asked, l.activity.last()), d) && !p.isCongested()
 }
 
-// suspect probes l's node because a response is overdue, unless the node shows a sign of life first.
+// suspect records that a response on l is overdue. The pool then probes l's node, unless l receives a message
+// first.
 func (p *pool) suspect(l *link) {
 	p.update(func() {
 		if !l.isOverdue() {
@@ -59,7 +60,8 @@ func (p *pool) suspect(l *link) {
 	})
 }
 
-// isJoining reports whether l's node has yet to learn of its cluster or leader. Only then can it report the next leader.
+// isJoining reports whether l's node has yet to learn its cluster ID or its leader. The node cannot report a leader
+// change until it knows both.
 func (l *link) isJoining() bool {
 	return l.isConnected() && l.err == nil && (!l.leader.known || l.status.GetClusterId() == "")
 }
@@ -88,8 +90,9 @@ func (p *pool) thaw() {
 	})
 }
 
-// checkNetwork is called when a call on l that needs no commit is overdue, and again when it times out. If l is silent,
-// the first call probes all nodes. If none has responded, the second tries new connections.
+// checkNetwork checks for a network failure. It is called when a call on l that needs no commit becomes overdue,
+// and again when that call times out. It does nothing unless l is silent. On the first occasion, it probes all
+// nodes. On the second, it tries new connections if no node has responded.
 func (p *pool) checkNetwork(l *link) {
 	p.update(func() {
 		if p.now.Sub(l.activity.last()) < stallTimeout {
@@ -102,7 +105,7 @@ func (p *pool) checkNetwork(l *link) {
 	})
 }
 
-// startProbe replaces the probe of l, which is t's link or its spare.
+// startProbe starts a new probe of l and cancels the previous one. The link l is either t's link or t's spare.
 func (p *pool) startProbe(t *target, l *link) {
 	if l.stopProbe != nil {
 		l.stopProbe()
@@ -131,12 +134,13 @@ func (p *pool) probe(ctx context.Context, t *target, l *link) {
 		after := term
 		r, err := l.awaitLeader(ctx, after)
 		if awaiting = record(func() { p.recordLeader(t, l, r, err) }); awaiting && term > after {
-			p.awaitUse(ctx) // the whole fleet has just received this response
+			p.awaitUse(ctx) // wait before polling again, because the whole fleet has just received this response
 		}
 	}
 }
 
-// getStatus dials a new link before it opens it, because a gRPC client costs many times as much as a refused dial.
+// getStatus requests the status of l's node. For a new link, it dials first and creates the gRPC client only if the
+// dial succeeds, because creating the client costs far more than a refused dial.
 func (p *pool) getStatus(ctx context.Context, l *link) (*coordv1.StatusResponse, error) {
 	if l.cc != nil {
 		return l.getStatus(ctx)
@@ -205,7 +209,7 @@ func (p *pool) recordLeader(t *target, l *link, r *coordv1.AwaitLeaderResponse, 
 	}
 }
 
-// identify updates what the pool knows about t and the members from the status of t's link.
+// identify uses the latest status from t's link to update what the pool knows about t and the cluster's members.
 func (p *pool) identify(t *target) {
 	st := t.link.status
 	if st == nil {
@@ -226,7 +230,8 @@ func (p *pool) identify(t *target) {
 		if !slices.Contains(others, self) {
 			t.advertised = self
 		}
-		// A fleet that has lost its sessions in an outage is about to return.
+		// Do not reduce the spread soon after a route change. The fleet might look small only because its sessions
+		// expired during an outage, and those clients are about to reconnect.
 		spread := retry.Spread(fleetSize(st))
 		if spread > p.spread || p.route.uses(t) && p.now.Sub(p.route.created) >= membersInterval {
 			p.spread = spread

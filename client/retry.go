@@ -142,8 +142,8 @@ func (ch *Chan[T]) Redrive(ctx context.Context, limit int) (moved int, err error
 	return moved, nil
 }
 
-// findDeadLetters returns the dead-letter channel of ch, and how many dead letters ch has at most. It has
-// fewer if other channels use the same dead-letter channel.
+// findDeadLetters returns the name of ch's dead-letter channel, and an upper bound on the number of ch's dead
+// letters. The actual number can be lower, because other channels might share the dead-letter channel.
 func (ch *untypedChan) findDeadLetters(ctx context.Context, op string) (name string, most int, err error) {
 	if err := ch.session.requireVersion(ctx, op, core.VersionOfRetries, waitTimers{}); err != nil {
 		return "", 0, err

@@ -12,12 +12,12 @@ import (
 	"coordd.dev/internal/multistream"
 )
 
-// electionWait is how long the client expects a new leader after losing the old one. Only then does it
-// report an error, or assume that the followers can still reach the old leader.
+// electionWait is how long the client waits for a new leader after losing contact with the old one. Only after this
+// wait does the client report an error, or assume that the followers can still reach the old leader.
 const electionWait = 300 * time.Millisecond
 
-// A route is the use of a link for calls to the leader. If the client cannot reach the leader, the link
-// leads to a follower, which forwards the calls.
+// A route represents the period during which one link carries the client's calls to the leader. If the client
+// cannot reach the leader directly, the link leads to a follower, which forwards the calls.
 type route struct {
 	link    *link
 	target  *target
@@ -73,8 +73,9 @@ func (p *pool) isUsable(t *target) bool {
 	return p.isOwn(t) && (t.link.err == nil || busy) && !p.silentFor(t.link, unresponsiveAfter)
 }
 
-// leads reports whether t's node is the newest leader. In a large fleet, a follower might report that first.
-// In a small one, that would rather be a sign that t's link is dead.
+// leads reports whether t's node is the newest leader. In a large fleet, leads also accepts a follower's report,
+// which might arrive before the leader's own. In a small fleet it does not, because a missing report from the
+// leader more likely means that t's link is dead.
 func (p *pool) leads(t *target) bool {
 	if l := t.link.leader; l.term >= p.leader.term {
 		return l.self
@@ -137,8 +138,8 @@ func (p *pool) checkRoute() {
 	}
 }
 
-// chooseRoute opens a route if there is none. It settles for a follower, or for an error, only when
-// every target has responded, has failed, or is slow.
+// chooseRoute opens a route if there is none. It falls back to a follower, or reports an error, only after every
+// target has responded, failed or become slow.
 func (p *pool) chooseRoute() {
 	if p.route.isOpen() {
 		return

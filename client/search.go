@@ -14,7 +14,7 @@ import (
 
 // This file gives callers a route or a link, or explains why there is none.
 
-// A search is a result that all callers of [pool.awaitRoute] share.
+// A search holds the outcome of looking for a route. All callers of [pool.awaitRoute] share it.
 type search struct {
 	done  chan struct{} // closed when route or err is set
 	route *route
@@ -23,7 +23,8 @@ type search struct {
 
 func newSearch() *search { return &search{done: make(chan struct{})} }
 
-// conclude publishes the result of the current search, or replaces it.
+// conclude publishes the result of the current search. If that search already has a result, the new one replaces
+// it.
 func (p *pool) conclude(r *route, err error) {
 	if p.search.route != nil || p.search.err != nil {
 		p.search = newSearch()
@@ -89,8 +90,8 @@ func (p *pool) links() (links []*link) {
 	return links
 }
 
-// bestLink returns the route and its link. If the route is missing or slow, it returns only a link to any connected
-// node, which forwards a call as soon as there is a leader.
+// bestLink returns the route and its link. If the route is missing or slow, it returns a nil route and a link to
+// any connected node. That node forwards calls as soon as there is a leader.
 func (p *pool) bestLink(ctx context.Context) (_ *link, r *route, err error) {
 	if r = p.healthyRoute(); r == nil {
 		if links := p.links(); len(links) > 0 {
@@ -103,8 +104,8 @@ func (p *pool) bestLink(ctx context.Context) (_ *link, r *route, err error) {
 	return r.link, r, nil
 }
 
-// failSearch publishes why no node can serve. Authentication errors take precedence over outages,
-// because every node will reject the same credentials.
+// failSearch publishes an error that explains why no node can serve. Authentication errors take precedence over
+// outages, because every node will reject the same credentials.
 func (p *pool) failSearch() {
 	unreachable := p.unreachable()
 	var err error

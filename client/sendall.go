@@ -102,7 +102,7 @@ type bulkSender struct {
 
 	batchSize    int // maximum number of elements in the next batch
 	singles      int // ordinary sends to make before the next batch
-	backoff      int // the last initial value of singles
+	backoff      int // the value that singles was last reset to
 	askedVersion bool
 }
 
@@ -134,7 +134,7 @@ func (b *bulkSender) run(ctx context.Context) error {
 	}
 }
 
-// adapt plans the next calls after the cluster has sent n of the offered elements.
+// adapt adjusts the batch size and the backoff after the cluster has sent n of the offered elements.
 func (b *bulkSender) adapt(n, offered int) {
 	switch n {
 	case offered:

@@ -37,8 +37,8 @@ func (q *sendQueue) push(element []byte) bool {
 	return !q.closed
 }
 
-// peek returns the first elements: at most limit, and no more bytes than a batch allows. It blocks
-// while q is empty and open.
+// peek returns up to limit elements from the front of q, without exceeding a batch's byte limit. It blocks while q
+// is empty and open.
 func (q *sendQueue) peek(limit int) [][]byte {
 	q.mu.Lock()
 	defer q.mu.Unlock()

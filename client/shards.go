@@ -186,7 +186,8 @@ func (s *Shards) checkCount(stored int64) error {
 	return nil
 }
 
-// A shardCountError is a *MismatchError that does not recommend Resize, which would give keys two owners.
+// A shardCountError is a *MismatchError whose message does not recommend Resize. Changing the shard count of a
+// running set would give some keys two owners.
 type shardCountError struct {
 	stored int64
 	asked  int

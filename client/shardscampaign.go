@@ -17,10 +17,10 @@ import (
 // shards and requests them in batches, called windows. If there are only a few shards, they all fit in
 // one window.
 //
-// A set needs several windows if workers × shards exceeds maxCampaignArms. A worker then waits in the
-// queues of one window and polls the other shards, so a released shard might have no owner until the
-// next scan. The interval is about an eighth of the time that the worker has waited so far. For example,
-// if the previous owner takes 8 s to stop, the next owner might start up to 1 s after that.
+// A set needs several windows if workers × shards exceeds maxCampaignArms. A worker then queues for the shards of
+// one window, and periodically scans the others. A released shard might therefore have no owner until the next
+// scan. The scan interval is about an eighth of the time that the worker has waited so far. For example, if the
+// previous owner takes 8 s to stop, the next owner might start up to 1 s after that.
 const (
 	maxCampaignArms = 4 * core.MaxShards // total across all workers' windows
 

@@ -52,7 +52,7 @@ type shardObserver struct {
 	watcher
 	set     *Shards
 	owners  []Leader
-	changed bool // since the owners were yielded
+	changed bool // the owners have changed since they were last yielded
 }
 
 func (o *shardObserver) update(ctx context.Context, r *coordv1.WatchResponse) error {

@@ -10,17 +10,17 @@ import (
 
 // This file computes how many shards a worker should own.
 //
-// A crashed process stays in the worker list until its lease expires, so a replica in a crash loop
-// appears there many times. Workers therefore divide the shards by the number of replicas instead,
-// which is the largest number of listed workers that are known to have been alive at the same time. A
-// worker was alive from when it joined until it last renewed its lease:
+// A crashed process stays in the worker list until its lease expires, so a replica in a crash loop appears there
+// many times. Workers therefore divide the shards by the number of replicas, not by the length of the list. The
+// number of replicas is the largest number of listed workers that are known to have been alive at the same time. A
+// worker is known to have been alive from when it joined until it last renewed its lease:
 //
 //	healthy      |---------------------------|
 //	healthy         |------------------------|       5 workers, 3 replicas
 //	crashing            |-|     |-|     |-|
 //
-// A join thus starts a roll call. Every worker that sees the newcomer renews its lease immediately,
-// and the newcomer counts as an additional replica once all replicas have done so.
+// Each join therefore triggers a roll call, in which every worker that sees the newcomer answers by renewing
+// its lease immediately. The newcomer counts as an additional replica once all existing replicas have answered.
 //
 // A probation period for newcomers would be simpler, but it would delay every deployment and would not
 // catch a replica that crashes just after the period.
@@ -43,8 +43,8 @@ const (
 	// maxRollCallWait limits how long free shards are reserved for workers that have not answered.
 	maxRollCallWait = 3 * time.Second
 
-	// regroupTime is how long a worker that has rejoined leaves free shards to its former peers. After
-	// an outage, they reconnect at different times.
+	// regroupTime is how long a worker that has rejoined reserves free shards for its former peers. It is needed
+	// because workers reconnect at different times after an outage.
 	regroupTime = 5 * time.Second
 )
 
@@ -118,7 +118,7 @@ type shareTracker struct {
 	loop     *loop
 	permit   holdID
 	expected int             // number of replicas before the worker rejoined; 0 after regroupTime
-	answered holdID          // the newcomer whose roll call was answered last
+	answered holdID          // the newcomer whose roll call this worker answered most recently
 	changed  chan struct{}   // see notify
 	shares   chan shardShare // receives each result
 }
@@ -166,8 +166,8 @@ func (t *shareTracker) follow(ctx context.Context) error {
 	}
 }
 
-// update answers the latest roll call and returns the worker's share. If other answers are missing,
-// it also returns a timer for the next read.
+// update answers the latest roll call and returns the worker's share. If other workers have not answered yet, it
+// also returns a timer for the next read of the worker list.
 func (t *shareTracker) update(workers roster) (_ shardShare, poll <-chan time.Time) {
 	rank := slices.IndexFunc(workers, func(p *coordv1.Party) bool { return holdOf(p) == t.permit })
 	if rank < 0 { // a standby

@@ -32,11 +32,12 @@ type shardWorker struct {
 	value     string
 	campaigns []*acquireRequest // by shard
 
-	// Campaigns are established separately. Otherwise a worker without the right to acquire shards would
-	// stay registered forever, and nobody would own its share.
+	// Campaigns use a separate loop, so that a successful registration does not make their errors retryable.
+	// Otherwise a worker without permission to acquire shards would stay registered forever, and nobody would own
+	// its share.
 	loop, campaignLoop *loop
 
-	permit      *hold // of the latest registration
+	permit      *hold // the permit from the latest registration
 	share       shardShare
 	order       []int               // scan order for the next campaign
 	owned       map[int]*ownedShard // shards whose f is still running
@@ -122,9 +123,9 @@ func (w *shardWorker) register(ctx context.Context, b *backOff) (*hold, error) {
 	}
 }
 
-// deregister releases the permit. It runs before the shards are released, so that other workers are
-// already campaigning when they become free. If the permit was lost, deregister cancels every function
-// and returns the loss.
+// deregister releases the permit. It runs before the shards are released, so that other workers are already
+// campaigning when the shards become free. If the permit was lost, deregister cancels the context of every running
+// function and returns the *LostError.
 func (w *shardWorker) deregister() *LostError {
 	lost, _ := errors.AsType[*LostError](w.set.session.releaseChecked(w.permit))
 	if lost != nil {
@@ -168,9 +169,10 @@ func (w *shardWorker) rejoin(ctx context.Context, b *backOff, lost *LostError) (
 
 // awaitRenewal delays the next registration after the permit has been revoked.
 //
-// The operator might have revoked the whole session, which the client discovers only by renewing its
-// lease. If the worker registered before then, it would lose the new permit too. The renewal is sent
-// halfway through the delay, because the discovery blocks calls from functions that are cleaning up.
+// The operator might have revoked the whole session, which the client discovers only by renewing its lease. If the
+// worker registered before that renewal, it would lose the new permit too. However, once the client knows that the
+// session is revoked, calls from functions that are still cleaning up will block. To give those functions time, the
+// renewal is sent halfway through the delay rather than immediately.
 func (w *shardWorker) awaitRenewal(ctx context.Context) {
 	s := w.set.session
 	delay := min(s.cfg.ttl/2, maxRejoinDelay)
@@ -191,7 +193,7 @@ func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard,
 		set: w.set, loop: w.loop, permit: w.permit.id, expected: w.share.replicas,
 		changed: make(chan struct{}, 1), shares: make(chan shardShare),
 	}
-	member, leave := context.WithCancelCause(ContextWithoutLineage(ctx)) // no hold waits for a campaign
+	member, leave := context.WithCancelCause(ContextWithoutLineage(ctx)) // the caller's holds are not blocked by a campaign
 	defer leave(nil)
 	w.goroutines.Go(func() { leave(tracker.watch(member)) })
 	w.goroutines.Go(func() { leave(tracker.follow(member)) })
@@ -221,8 +223,8 @@ func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard,
 	}
 }
 
-// accept starts work on the shards that a campaign has won. It releases those that are no longer
-// needed because the share has dropped or the registration has ended in the meantime.
+// accept starts work on the shards that a campaign has won. It releases any that are no longer needed, because the
+// share dropped or the registration ended while the campaign was running.
 func (w *shardWorker) accept(member, working context.Context, r campaignResult) {
 	w.endCampaign, w.order = nil, slices.Concat(w.order[r.passed:], w.order[:r.passed])
 	for _, o := range r.shards {

@@ -44,7 +44,7 @@ func (e *StaleError) Is(target error) bool { return target == ErrStale }
 // first use.
 type Guard struct {
 	mu   sync.Mutex
-	seen map[string]client.Token // the greatest token by resource
+	seen map[string]client.Token // the highest token seen for each resource
 }
 
 // Check returns a [*StaleError] if it has already seen a higher token for the resource, and

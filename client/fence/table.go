@@ -170,7 +170,7 @@ func (f Table) statements() (statements, error) {
 	}
 }
 
-// readToken returns the greatest token of the resource.
+// readToken returns the highest token recorded for the resource.
 func (s statements) readToken(ctx context.Context, tx *sql.Tx, resource string) (client.Token, error) {
 	var seen uint64
 	err := tx.QueryRowContext(ctx, s.read, resource).Scan(&seen)
