@@ -108,7 +108,7 @@ func addClient(r *redact.Redactor, p *machine.Party) string {
 
 func (s *objectSummary) addWait(d *machine.Description, r *redact.Redactor) {
 	if len(d.Waiters) == 0 {
-		return // the waiter has acquired the object in the meantime
+		return // the waiter acquired the object after the object was listed
 	}
 	longest := slices.MaxFunc(d.Waiters, func(a, b machine.Party) int { return cmp.Compare(a.Age, b.Age) })
 	w := longWait{

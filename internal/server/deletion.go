@@ -77,7 +77,7 @@ func (s *usageService) continueDeletion(ctx context.Context, action string, kind
 	if !ok || d.from.Kind != kind || d.prefix != prefix {
 		return nil, wrongPageToken(action)
 	}
-	following := map[string]string{} // maps each fingerprint to those that follow it
+	following := map[string]string{} // maps each fingerprint to the rest of d.fingerprints after it
 	for rest := d.fingerprints; len(rest) >= machine.FingerprintSize; rest = rest[machine.FingerprintSize:] {
 		following[rest[:machine.FingerprintSize]] = rest[machine.FingerprintSize:]
 	}

@@ -42,7 +42,7 @@ type forwarder struct {
 
 	mu     sync.Mutex
 	closed bool
-	conns  map[route]*nodeConn // one connection per use for each current or former leader
+	conns  map[route]*nodeConn // connections to the current and former leaders, one per route
 	calls  map[*forwardedCall]struct{}
 }
 
@@ -214,9 +214,9 @@ func (c *forwardedCall) end(err error) {
 	delete(c.f.calls, c)
 }
 
-// callError returns the error for a failed call. If the leader was unreachable, the error has the given
-// reason. A call that this node cancelled may already have been executed, so its outcome may be
-// unknown.
+// callError returns the error for a failed call. If the leader was unreachable, the error has the given reason. If
+// this node cancelled the call, callError returns the cause of the cancellation. However, if the given reason is
+// REASON_UNKNOWN_OUTCOME, the error keeps that reason, because the leader may already have executed the call.
 func (c *forwardedCall) callError(ctx context.Context, err error, reason coordv1.Reason) error {
 	if cause := context.Cause(ctx); apierror.HasReason(cause) {
 		if reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME {

@@ -12,14 +12,14 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// maxSpread is the longest that the node delays a client's move to another node. The delay must fit within the
-// node's shutdown deadline. It is also less than half of the time that a default lease has left when its renewal is
-// due.
+// maxSpread limits how long the node delays a client's move to another node. The delay must fit within the node's
+// shutdown deadline. It is also safe for a default lease: when a renewal is due, the lease has more than twice
+// maxSpread left.
 const maxSpread = 2 * time.Second
 
-// maxLinger limits how long a former leader keeps its connections open. The delay gives clients time to renew their
-// leases with the new leader first, because handling a closed connection is about as expensive for a client as
-// moving to another node.
+// maxLinger limits how long a former leader keeps its connections open. For a client, handling a closed connection is
+// about as expensive as moving to another node. The delay lets clients renew their leases with the new leader before
+// they have to do that extra work.
 const maxLinger = 5500 * time.Millisecond
 
 // A herd counts the long-lived calls that would all return at once after an event such as an election or a shutdown.
@@ -39,8 +39,8 @@ type leaderNews struct {
 	waves [64]chan struct{} // nil until a call joins the wave
 }
 
-// next returns a channel that is closed by the next call to announce, or earlier if an announcement is already in
-// progress.
+// next returns a channel that is closed by the next call to announce. If an announcement is already in progress,
+// that announcement may close the channel first.
 func (n *leaderNews) next() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -27,8 +27,8 @@ func hideInChanges(changes []machine.Change, hidden []core.Kind) []machine.Chang
 	return slices.DeleteFunc(slices.Clone(changes), func(c machine.Change) bool { return slices.Contains(hidden, c.On.Kind) })
 }
 
-// hideInGraph removes the names of hidden objects and their waiters' notes, just as they are removed
-// from deadlock reports.
+// hideInGraph removes the names of hidden objects from g, along with the notes of the calls that wait for them.
+// Deadlock reports omit the same information.
 func hideInGraph(g *machine.WaitGraph, hidden []core.Kind) {
 	for i := range g.Calls {
 		c := &g.Calls[i]

@@ -54,8 +54,8 @@ func (s *limiters) ReserveTokens(ctx context.Context, req *coordv1.ReserveTokens
 // CancelReservation implements coordv1.LimiterServiceServer.
 func (s *limiters) CancelReservation(ctx context.Context, req *coordv1.CancelReservationRequest) (*coordv1.CancelReservationResponse, error) {
 	op := &coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_CANCEL, Reservation: req.GetReservation()}
-	// ReserveTokens returns an empty reservation if there was no delay. It is too late to cancel those
-	// tokens.
+	// ReserveTokens returns an empty reservation if there was no delay. Such a reservation takes effect immediately,
+	// so it is too late to cancel it.
 	if len(op.GetReservation()) == 0 {
 		op.Reservation = make([]byte, machine.ReservationSize) // matches no reservation
 	}

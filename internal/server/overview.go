@@ -59,8 +59,8 @@ func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.K
 	return s, nil
 }
 
-// parsePage validates a request's offset and limit. Error messages prepend the field argument to the names
-// "offset" and "limit".
+// parsePage validates a request's offset and limit. The field argument is a prefix for the names "offset" and "limit"
+// in error messages.
 func parsePage(action, field string, offset, limit, maxLimit int32) (machine.Page, error) {
 	switch {
 	case offset < 0:
@@ -215,7 +215,7 @@ func (o *overview) SearchSessions(ctx context.Context, req *coordv1.SearchSessio
 	return out, nil
 }
 
-// minCycleAge is how long all waits and holds of a cycle must have lasted before the cycle is highlighted.
+// minCycleAge is the minimum age of a highlighted cycle. Every wait and hold in the cycle must be this old.
 const minCycleAge = 2 * time.Second
 
 // GetContention implements coordv1.OverviewServiceServer.
@@ -240,7 +240,7 @@ func (o *overview) GetContention(ctx context.Context, req *coordv1.GetContention
 	return out, nil
 }
 
-// touches reports whether any wait in a deadlock cycle wants or holds an object in scope.
+// touches reports whether any waiter in a deadlock cycle wants or holds an object in the given scope.
 func touches(cycle []machine.CycleWait, scope *query.Scope) bool {
 	inScope := func(r machine.ObjectRef) bool { return scope.Has(r.On) }
 	return slices.ContainsFunc(cycle, func(w machine.CycleWait) bool { return inScope(w.Wants) || slices.ContainsFunc(w.Holds, inScope) })

@@ -43,8 +43,8 @@ type survey struct {
 	ended   time.Time
 }
 
-// join returns the survey that is in progress or recent. If there is none, it returns a new one, which the
-// caller must complete.
+// join returns the survey that is in progress or has recently finished. If there is none, it returns a new one, which
+// the caller must complete.
 func (c *surveyCache) join() (s *survey, isNew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -30,9 +30,9 @@ const (
 // leaving returns the error that streams and calls receive when the node stops.
 func (s *Server) leaving() error { return apierror.Stopping(s.leadership.Addresses()...) }
 
-// route returns the leader's id, or "" if this node is the leader. It waits up to leaderWait for a
-// leader to be elected. It never returns the node that forwarded the call: that node has lost
-// leadership, even if this node has not noticed yet.
+// route returns the leader's id, or "" if this node is the leader. It waits up to leaderWait for a leader to be
+// elected. It never returns the id of the node that forwarded the call: that node has lost leadership, even if this
+// node has not noticed yet.
 func (s *Server) route(ctx context.Context, action string) (leader string, err error) {
 	var limit <-chan time.Time // created on demand, because most calls never wait
 	for {
@@ -207,8 +207,9 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	return s.forward.stream(s.streams.AuthorizeOps(g), leader, info)
 }
 
-// streamTarget is like target, but the leader also paces the streams that it serves. Pacing comes after
-// target, because streams that are waiting for an election all resume at once.
+// streamTarget is like target, but the leader also rate-limits the new streams that it serves. Streams block in target
+// during an election, and all resume at once when it ends. To smooth out that burst, the rate limit is applied after
+// target returns.
 func (s *Server) streamTarget(ctx context.Context, method string) (string, error) {
 	leader, err := s.target(ctx, method)
 	if err != nil || leader != "" || local(method) {
@@ -315,8 +316,8 @@ func (s *Server) Leader() (address string, known bool) {
 // checkCallCluster rejects a call whose metadata names another cluster. A client can reach the wrong node through
 // a load balancer, or if an address has been reassigned. A call without this metadata is served.
 //
-// Set servedHere if this node would serve the call from its own state. Such calls are rejected until the node
-// knows its cluster id. Other calls are admitted in the meantime, because the leader checks them again.
+// Set servedHere if this node would serve the call from its own state. Such calls are rejected until the node knows
+// its cluster id. Calls that will be forwarded are admitted even before then, because the leader checks them again.
 func (s *Server) checkCallCluster(ctx context.Context, method string, servedHere bool) error {
 	named := metadata.ValueFromIncomingContext(ctx, endpoint.MetadataKey)
 	if len(named) == 0 || servesAnyCluster(method) {

@@ -307,7 +307,8 @@ func (s *Server) Stop(ctx context.Context) error {
 		return nil
 	}
 	s.health.Shutdown()
-	s.keys.Close(ctx) // must come first, because closing it makes calls that still need to be routed
+	// Close the key service first, because it makes calls while closing, and those calls still need to be routed.
+	s.keys.Close(ctx)
 	s.handOverClients(ctx)
 	err := s.drain(ctx)
 	s.forward.closeConns()

@@ -1,9 +1,8 @@
 package capacity
 
-// These constants are the costs of serving a client, in bytes charged against a memory limit. Each constant
-// is half of the actual usage. This is because a limit sets aside two bytes of memory for each byte
-// charged, to leave room for a second copy of the state, whereas the memory used for serving is never
-// copied.
+// These constants are the costs of serving a client, in bytes charged against a memory limit. A limit sets aside two
+// bytes of memory for each byte charged, to leave room for a second copy of the state. The memory used for serving is
+// never copied, so each constant is half of the actual usage.
 //
 // BenchmarkServing in test/bench measures the actual heap and stack usage of a node with mutual TLS.
 const (

@@ -2,8 +2,8 @@ package capacity
 
 import "coordd.dev/internal/core/machine"
 
-// smallPayload is the size below which a payload takes about as much space in etcd's history as a lock
-// operation does.
+// smallPayload is the size below which a payload is considered small. In etcd's history, a small payload takes about
+// as much space as a lock operation.
 const smallPayload = 1 << 10
 
 // TrackDatabase makes the guard limit payloads by the usage of etcd's database. The database retains a

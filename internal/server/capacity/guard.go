@@ -30,7 +30,7 @@ type Guard struct {
 
 	mu         sync.Mutex
 	clients    Load                  // cost of this node's connections, streams and waiting calls
-	byClient   map[quota.Client]Load // the clients field broken down by client, where known; has no zero entries
+	byClient   map[quota.Client]Load // per-client breakdown of the clients field; omits unknown clients and zero loads
 	overdrafts map[overdraftKey]overdraft
 
 	expected      Load // cost of the previous leader's clients; see handover.go
@@ -183,8 +183,8 @@ func (g *Guard) coordinatesLittle(l *Limit, c quota.Client) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	own, all = own+g.byClient[c][Coordination], all+g.clients[Coordination]
-	// The absolute threshold matters after a cleanup, when ended sessions still take up space but belong to
-	// no client.
+	// The absolute threshold, l.little(), matters after a cleanup. Ended sessions then still take up space, but they
+	// belong to no client.
 	return own <= max(l.little(), all/4)
 }
 

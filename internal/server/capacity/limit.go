@@ -99,8 +99,8 @@ func Enforced(voters []Voter) []Limit {
 	}
 	slices.SortFunc(disks, compareLimits)
 	quorum := disks[min(max(spare, 0), len(disks)):]
-	// Warn separately about the smallest disk only if it is much smaller than the quorum's disks.
-	// Otherwise, the warning about the quorum's disks appears before the smallest disk fills up.
+	// Warn separately about the smallest disk only if it is much smaller than the quorum's disks. If the sizes are
+	// similar, the warning about the quorum's disks is enough, because it appears before the smallest disk fills up.
 	if len(disks) > 0 && (len(quorum) == 0 || disks[0].Bytes < quorum[0].Bytes*4/5) {
 		smallest := disks[0]
 		smallest.Resource, smallest.Assumed = SmallestDisk, true

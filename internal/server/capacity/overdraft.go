@@ -12,9 +12,9 @@ package capacity
 // other files have taken its disk space. A new leader uses the current size as its baseline, because it
 // does not know what earlier leaders admitted.
 
-// An overdraftKey identifies an overdraft. Each resource has two. Sends to a channel that already has a
-// backlog probably come from a producer, so they use a separate, smaller overdraft. That leaves the other
-// one for workers' results.
+// An overdraftKey identifies an overdraft. Each resource has two overdrafts. The smaller one is for messages sent to a
+// channel that already has a backlog, because such messages probably come from a producer. This keeps the larger
+// overdraft available for workers' results.
 type overdraftKey struct {
 	resource  Resource
 	toBacklog bool
@@ -54,9 +54,10 @@ func (g *Guard) admitsPayload(l *Limit, r *Request, load Load) bool {
 	}
 }
 
-// overdraw reports whether a demand fits in an overdraft, and if so, records it. The size argument is the
-// total size of the payloads, and room is the space left; both already account for the demand. The limit
-// argument is the maximum size of the overdraft. The caller must hold mu.
+// overdraw charges a demand to the overdraft with the given key. If the overdraft has too little room, overdraw
+// charges nothing and returns false. The size argument is the total size of the payloads, and room is the space left;
+// both already account for the demand. The limit argument is the maximum size of the overdraft.
+// The caller must hold mu.
 func (g *Guard) overdraw(key overdraftKey, size, demand, room, limit int64) bool {
 	o, before := g.overdrafts[key], size-demand
 	// An op uses at most twice its demand. Any growth beyond that has another cause, such as stored

@@ -36,9 +36,9 @@ func (l *Limit) share(c Class) int64 {
 
 // loadOf returns the load that a state and a node's clients place on the limit.
 //
-// If the cost of clients exceeds a class's share, the excess is counted twice. This is because the pool
-// is sized for a second copy of the state that exists for only a few seconds, whereas clients
-// continuously hold their memory, fragment the heap and produce garbage.
+// If the cost of clients exceeds a class's share, the excess is counted twice. The excess comes from the pool, which
+// is sized for a second copy of the state. That copy exists for only a few seconds. Clients are more expensive,
+// because they hold their memory continuously, fragment the heap and produce garbage.
 func (l *Limit) loadOf(s machine.Size, clients Load) Load {
 	load := Load{Payloads: l.Resource.of(s.Payloads), Coordination: l.Resource.of(s.Coordination)}
 	if l.Resource == Memory {

@@ -162,7 +162,7 @@ func (c *Client) take(ctx context.Context, op *keyop.Op, finish func(outcome) er
 	op.Queue = s.cfg.Queue && len(op.Names) == 1
 	if s.cfg.UniqueValues && op.Match == keyop.MatchNothing {
 		// Use IfLonger, because the original request may arrive after its retry. The late request must not shorten a
-		// TTL that the client has extended in the meantime.
+		// TTL that the client has extended since the retry.
 		op.Match, op.Compare, op.If = keyop.MatchValue, op.Value, keyop.IfLonger
 	}
 	sending, cancel := context.WithTimeout(ctx, sendLimit)

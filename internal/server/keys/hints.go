@@ -12,12 +12,12 @@ import (
 // maxHints limits the number of locks for which a node keeps hints. Ops on additional locks are checked by the leader.
 const maxHints = 4_096
 
-// hints let a follower predict that an op will succeed, so that it can skip the leader's check (rule R7). The log
-// still decides the outcome, so a wrong prediction only costs a log entry.
+// A hints value lets a follower predict that an op will succeed, so that the follower can skip the leader's check
+// (rule R7). The log still decides the outcome, so a wrong prediction only costs a log entry.
 //
-// The replica alone would predict badly, because a follower learns of a commit only with the next entry or after
-// a delay. The replica would not yet contain a key that a client has just acquired, so every polling client would
-// see a free lock. A hint therefore overrides the replica until the replica has caught up. The zero value has no
+// Predictions from the replica alone would be poor, because a follower learns of a commit only with the next entry or
+// after a delay. The replica would not yet contain a key that a client has just acquired, so every polling client
+// would see a free lock. A hint therefore overrides the replica until the replica has caught up. The zero value has no
 // hints.
 type hints struct {
 	mu      sync.Mutex

@@ -42,8 +42,8 @@ type checkEntry struct {
 	err       error
 }
 
-// context returns a context for calls to the leader. address is the address of the client on whose behalf they
-// are made, or "".
+// context returns a context for calls that are made to the leader on behalf of the client at the given address. The
+// address may be empty.
 func (l *link) context(address string) context.Context {
 	return admission.WithNodeCaller(l.service.ctx, l.principal, address, l.service.cfg.NodeID)
 }
@@ -72,9 +72,9 @@ func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
 }
 
 // maySkipCheck reports whether op can be submitted without asking the leader to check it first. This node must be a
-// follower that expects op to succeed. It must also be in contact with the leader, because a check that times out has
-// no effect, whereas an op that times out has an unknown outcome. The check is never skipped if op.Queue is set,
-// because the leader must then see every attempt (rule R9).
+// follower that expects op to succeed. It must also be in contact with the leader. Without contact, it is safer to
+// send the check first: a check that times out has no effect, whereas an op that times out has an unknown outcome. The
+// check is never skipped if op.Queue is set, because the leader must then see every attempt (rule R9).
 func (l *link) maySkipCheck(op *keyop.Op) bool {
 	s := l.service
 	if now, _ := s.cfg.Log.Leadership(); now.Leading || now.LeaderID == "" || s.unreached.Load() || op.Queue || len(op.Names) > 1 {
@@ -108,8 +108,8 @@ func (l *link) checkOnce(ctx context.Context, op *keyop.Op) (Check, error) {
 	}
 }
 
-// sendChecks sends batches, one at a time, until no ops are waiting. Ops that arrive in the meantime share the
-// next batch, so even a thousand polling clients cause only a few calls to the leader.
+// sendChecks sends batches, one at a time, until no ops are waiting. Ops that arrive while a batch is in flight share
+// the next batch, so even a thousand polling clients cause only a few calls to the leader.
 func (l *link) sendChecks() {
 	for batch := l.nextBatch(); len(batch) > 0; batch = l.nextBatch() {
 		req := new(coordv1.CheckKeysRequest)

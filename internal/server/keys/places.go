@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// sweepInterval is how often the leader looks for places whose clients have stopped polling.
+	// sweepInterval is how often the leader looks for queued clients that have stopped polling.
 	sweepInterval = keyop.PlaceTTL / 10
 
-	// maxRefusals limits the number of rejected acquisitions per second that the leader remembers. If the
-	// limit is exceeded, some polling clients take longer to get a place in the lock's queue.
+	// maxRefusals limits how many rejected acquisitions the leader records in each PlaceTTL period. If the limit is
+	// exceeded, some polling clients take longer to get a place in the lock's queue.
 	maxRefusals = 100_000
 )
 
@@ -28,7 +28,7 @@ type tries struct {
 	seed maphash.Seed
 
 	mu     sync.Mutex
-	places map[core.SessionID]time.Time // time of each place's last attempt
+	places map[core.SessionID]time.Time // time of each queued client's last attempt
 
 	// These maps track clients that are not queued yet. They map the hash of a takeID to the time of its last
 	// rejection, and are rotated every PlaceTTL.
@@ -66,9 +66,9 @@ func (t *tries) notePlace(place core.SessionID, now time.Time) {
 	t.places[place] = now
 }
 
-// silent returns those of the given places whose last attempt was at least PlaceTTL ago. It returns at most
-// machine.MaxEndsPerEntry places. A place that t has not seen before is treated as if its client had just
-// retried. Afterwards, t forgets the returned places, and any places that are not in the argument.
+// silent filters the given places, and returns the ones whose client has not retried for PlaceTTL. It returns at most
+// machine.MaxEndsPerEntry places. A place that t has not seen before is treated as if its client had just retried. As
+// a side effect, t forgets the returned places and any places that were not passed in.
 func (t *tries) silent(places []core.SessionID, now time.Time) (silent []core.SessionID) {
 	remaining := make(map[core.SessionID]time.Time, len(places))
 	t.mu.Lock()

@@ -24,8 +24,8 @@ const (
 	// been applied.
 	compareInterval = 10 * time.Second
 
-	// askInterval is how often awaitApplied polls the members. It is slightly longer than an idle follower
-	// takes to learn that the last entry is committed.
+	// askInterval is how often awaitApplied polls the members. It is slightly longer than the time that an idle
+	// follower needs to learn that the last entry is committed.
 	askInterval = 100 * time.Millisecond
 )
 
@@ -77,7 +77,7 @@ type leaderTerm struct {
 	applied   uint64    // log index at the last check
 	compared  time.Time // time of the last state comparison
 	index     uint64    // log index of that comparison
-	version   uint64    // state machine version when this term last committed a WallTime; 0 until then
+	version   uint64    // state machine version at this term's last WallTime command; 0 before the first
 	revision  uint64    // last revision before that WallTime was committed
 	announced bool      // this node has logged that an upgrade is waiting for an operator
 

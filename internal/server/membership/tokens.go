@@ -10,8 +10,8 @@ import (
 // allows for ordinary clock skew between this node and the one that set the token floor.
 const maxTokenLead = time.Minute
 
-// checkTokens logs one warning when it finds the fencing tokens ahead of the clock (rule C1). A check at
-// startup would not be enough, because the difference appears only when a fast clock is corrected.
+// checkTokens logs a warning, once, if the fencing tokens are ahead of the clock (rule C1). A check at startup would
+// not be enough, because tokens issued under a fast clock appear to be ahead only after that clock is corrected.
 func (t *leaderTerm) checkTokens() {
 	until := time.UnixMilli(int64(t.cfg.Replica.State().Token >> replica.TokensPerMilli))
 	ahead := time.Until(until) > maxTokenLead

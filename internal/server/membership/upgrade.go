@@ -14,7 +14,9 @@ import (
 
 // memberVersions summarizes the state machine versions that the members support.
 type memberVersions struct {
-	common, latest uint64 // highest version that all responding members support, and that any supports
+	// common is the highest version that all responding members support, and latest is the highest version that any of
+	// them supports.
+	common, latest uint64
 	oldest         string // a member whose highest version is the common one
 	silent         string // a member that did not respond, or ""
 	manual         bool   // some member is configured for manual upgrades
@@ -37,9 +39,9 @@ func (r *Reconciler) versionsOf(members []raftstore.Member, replies map[string]r
 	return v
 }
 
-// useInitialVersion upgrades a new cluster to the version that its members reported when they formed the
-// cluster, even if some of them have failed since. It cannot mistake an established cluster for a new one,
-// because a leader has applied the whole log.
+// useInitialVersion upgrades a new cluster to the version that its members reported when they formed the cluster, even
+// if some of those members have since failed. An established cluster is never mistaken for a new one, because a leader
+// has applied the whole log, including any earlier upgrade.
 func (t *leaderTerm) useInitialVersion(ctx context.Context) {
 	now, initial := t.cfg.Replica.State().Version, min(t.cfg.InitialVersion(), machine.Version)
 	if now == core.FirstVersion && initial > now {

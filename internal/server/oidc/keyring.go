@@ -176,8 +176,8 @@ func (c *keyCache) trigger() *fetch {
 	return c.pending
 }
 
-// begin schedules a fetch. It must not be called while a fetch is pending, which ensures that it never blocks.
-// The caller must hold c.mu if other goroutines can access c.
+// begin schedules a fetch. It must not be called while a fetch is pending, because the send on c.wake could then
+// block. The caller must hold c.mu if other goroutines can access c.
 func (c *keyCache) begin() {
 	c.pending = &fetch{time.Now(), make(chan struct{})}
 	c.wake <- struct{}{}
@@ -237,7 +237,7 @@ func (c *keyCache) refresh(ctx context.Context) bool {
 	return true
 }
 
-// logChanges logs the result of a successful fetch, unless the previous fetch has already reported it.
+// logChanges logs what has changed between the previous fetch and a successful new one.
 func (c *keyCache) logChanges(ctx context.Context, old, set *keySet, failedBefore bool) {
 	for _, k := range set.skipped {
 		level := slog.LevelWarn

@@ -16,8 +16,9 @@ const (
 	minRSABits = 2048 // RFC 7518, section 3.3
 	maxKeys    = 256  // per issuer; a token without a key ID is checked against all of them
 
-	// issuerOverlap is how long after a change of issuer new tokens may still name the previous issuer. The
-	// overlap is needed because a Kubernetes cluster's API servers are reconfigured one at a time.
+	// issuerOverlap is the grace period after an issuer change. Tokens issued during this period may still name the
+	// previous issuer. The overlap is needed because a Kubernetes cluster's API servers are reconfigured one at a
+	// time.
 	issuerOverlap = time.Hour
 
 	maxPreviousIssuers = 4

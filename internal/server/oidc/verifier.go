@@ -141,9 +141,9 @@ const (
 	accepted
 )
 
-// find returns the issuer that accepts t, which must be unique. If no issuer accepts t, find returns the
-// caches whose keys are worth refetching, because new keys could make t valid. The received argument is when
-// t arrived; keys fetched since then are known to be newer than t.
+// find returns the issuer that accepts t. It is an error if more than one does. If no issuer accepts t, find returns
+// the caches whose keys are worth refetching, because new keys could make t valid. The received argument is the time
+// at which t arrived; keys fetched since then are known to be newer than t.
 func (v *Verifier) find(t *Token, received time.Time, verifies func(crypto.PublicKey) bool) (found *Issuer, stale []*keyCache, err error) {
 	latest, err := wrongIssuer, errUnlistedIssuer
 	for n := range v.issuers {

@@ -11,7 +11,8 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// A lineageRequest is a unary request that can list the holds that its caller keeps while waiting (rule G1).
+// A lineageRequest is a unary request with a lineage: a list of the holds that the caller keeps while it waits
+// (rule G1).
 type lineageRequest interface {
 	GetLineage() []*coordv1.NamedHold
 	GetSite() string

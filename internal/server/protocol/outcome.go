@@ -296,9 +296,9 @@ func encodeReplaced(o *machine.Outcome) *coordv1.Outcome {
 // fitReplaced shrinks an Attached response that is too large for clients. Responses get that large only
 // before state machine version 4, or with tens of thousands of results.
 //
-// It first omits the calls that had no effect. It also sets replaced_last_seq to 0, which tells clients
-// that every omitted call had no effect. If the response is still too large, it strips some results
-// down to their seq, and clients report those outcomes as unknown.
+// fitReplaced first omits the calls that had no effect. It also sets replaced_last_seq to 0, which tells clients that
+// every omitted call had no effect. If the response is still too large, it strips some results down to their seq, and
+// clients report those outcomes as unknown.
 func fitReplaced(out *coordv1.Attached, left []machine.Outcome) {
 	out.ReplacedLastSeq, out.Replaced = 0, out.Replaced[:0]
 	size := proto.Size(out)

@@ -261,7 +261,7 @@ func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.
 	return u
 }
 
-// sizeMismatchText explains a mismatch in capacity, limit or burst. value is the object's actual setting.
+// sizeMismatchText explains a mismatch in capacity, limit or burst. The value argument is the object's actual setting.
 func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core.Properties) (cause, hint string) {
 	if op.Type == machine.OpResize {
 		return "the channel was created with capacity 0, which cannot be changed", "choose another name"
@@ -308,7 +308,7 @@ func armsOf(op *machine.Op) []core.Arm {
 	}
 }
 
-// invalidText explains an invalid argument that only the state machine can detect. value is the limit
+// invalidText explains an invalid argument that only the state machine can detect. The value argument is the limit
 // that the op exceeds.
 func invalidText(op *machine.Op, value int64) (cause, hint string) {
 	switch op.Type {

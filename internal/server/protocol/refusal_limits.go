@@ -48,8 +48,8 @@ func QuotaError(action, cause, hint string, u quota.Usage) error {
 	})
 }
 
-// limitName returns the limit name for a usage. Clients and package apierror use the name to decide whether
-// to retry after a delay.
+// limitName returns the name of the limit that applies to u. Clients and package apierror use the name to decide
+// whether to retry after a delay.
 func limitName(u quota.Usage) string {
 	switch r := u.Resource; {
 	case r == quota.Sessions:

@@ -64,8 +64,8 @@ func ParseDelay(action string, delay *durationpb.Duration, a *core.Arm) (err err
 	return nil
 }
 
-// Messages for errors that are detected in two places: in the server if the call specifies the
-// channel's capacity, and otherwise in the state machine.
+// Messages for errors that are detected in two places. The server detects them if the call specifies the channel's
+// capacity. Otherwise, the state machine does.
 const (
 	delayWithoutBuffer      = "a channel with capacity 0 cannot store a delayed element"
 	delayWithoutBufferHint  = "send without delay"

@@ -35,8 +35,8 @@ func cutField(message string) (number byte, value, rest string) {
 	return message[0] >> typeBits, message[start : start+size], message[start+size:]
 }
 
-// cutText returns the first string in an encoded Who, and the rest of the message. key is the metadata
-// key, or "" for the name and the principal.
+// cutText returns the first string in an encoded Who, and the rest of the message. If the string is a metadata value,
+// cutText also returns its key. For the name and the principal, the key is "".
 func cutText(who string) (key, value, rest string) {
 	number, field, rest := cutField(who)
 	if number == fieldName || number == fieldPrincipal {

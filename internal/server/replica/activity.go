@@ -40,7 +40,7 @@ type activityRing struct {
 
 func (a *activityRing) started() bool { return !a.origin.IsZero() }
 
-// start starts counting. Later times are measured on the monotonic clock, so that setting the wall clock
+// start begins counting at now. Subsequent times are measured on the monotonic clock, so that setting the wall clock
 // does not disturb the intervals.
 func (a *activityRing) start(now time.Time, waiting int64) {
 	a.skipped = now.Sub(now.Truncate(ActivityInterval))
@@ -66,7 +66,7 @@ func (a *activityRing) setWaiting(now time.Time, waiting int64) *ActivityCounts 
 	return c
 }
 
-// addEntry counts a log entry and its changes. waiting is the number of waiting calls after the entry.
+// addEntry counts a log entry and its changes. The waiting argument is the number of waiting calls after the entry.
 func (a *activityRing) addEntry(now time.Time, changes []machine.Change, waiting int64) {
 	c := a.setWaiting(now, waiting)
 	c.Commits++

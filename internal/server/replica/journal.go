@@ -26,14 +26,14 @@ const (
 	// MaxJournalBytes is the size of a journal with maxChanges and maxTextBytes.
 	MaxJournalBytes = 48 << 20
 
-	// maxSpareBytes is the most spare memory that the journal can use (see SetSpareMemory). It is enough to fill
-	// one watcher's queue with values of the maximum size.
+	// maxSpareBytes limits the amount of spare memory that the journal can use (see SetSpareMemory). It is enough to
+	// fill one watcher's queue with values of the maximum size.
 	maxSpareBytes = maxQueuedChanges * core.MaxValue
 
 	// MaxWatches limits the number of watches on a node.
 	MaxWatches = 200_000
 
-	// maxScannedChanges limits how many changes are scanned at a time while holding the mutex, which
+	// maxScannedChanges limits how many changes are scanned before the mutex is released, because holding the mutex
 	// blocks Apply.
 	maxScannedChanges = 4_096
 )
@@ -171,8 +171,7 @@ func (j *Journal) slot(revision uint64) uint64 { return (revision - j.start) % j
 // first returns the revision of the oldest change, or last + 1 if there is none.
 func (j *Journal) first() uint64 { return j.last - j.numKept + 1 }
 
-// reset removes all changes after the state has been replaced. revision is the last revision of the
-// new state.
+// reset removes all changes after the state has been replaced. The argument is the last revision of the new state.
 func (j *Journal) reset(revision uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -36,8 +36,7 @@ type RefusedDeadlock struct {
 	textBytes int
 }
 
-// keepRefused records the rejected deadlocks that the last entry's events report. The caller must hold
-// mu.
+// keepRefused searches the last entry's events for rejected deadlocks, and records them. The caller must hold mu.
 func (r *Replica) keepRefused(events []machine.Event) {
 	for i := range events {
 		if cycle := events[i].Cycle; cycle != nil {

@@ -18,8 +18,8 @@ const (
 	// limit for one command.
 	MaxLeases = 10_000
 
-	// To be batched with others, a renewal is delayed by up to its TTL divided by renewalDelayShare, but
-	// never by more than MaxRenewalDelay.
+	// A renewal is delayed so that it can be batched with others. The delay is at most its TTL divided by
+	// renewalDelayShare, and never exceeds MaxRenewalDelay.
 	renewalDelayShare = 20
 	MaxRenewalDelay   = 100 * time.Millisecond
 )

@@ -35,9 +35,9 @@ func (e *clockOrigins) set(term uint64, clock core.Clock, now int64) {
 	*e = append((*e)[max(0, len(*e)-maxClockOrigins+1):], clockOrigin{term, at})
 }
 
-// latest returns an upper bound on the wall time of an event, given its term and cluster time. It uses
-// the earliest origin among that term and all later ones. A later term's origin is a valid bound,
-// because the cluster clock only loses time between terms. The resulting times follow log order, even
+// latest returns an upper bound on the wall time of an event, given its term and cluster time. It compares the origins
+// of that term and all later terms, and uses the earliest one. Between terms, the cluster clock can lose time but
+// never gain it, so a later term's origin also gives a valid upper bound. The resulting times follow log order, even
 // if the leaders' clocks disagree.
 func (e clockOrigins) latest(term uint64, clock core.Clock) (at time.Time, ok bool) {
 	for i := len(e) - 1; i >= 0 && e[i].term >= term; i-- {

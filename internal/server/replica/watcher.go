@@ -112,7 +112,7 @@ type Batch struct {
 	UpTo    uint64
 	Skipped uint64
 
-	room int // bytes left; negative if the only change exceeds the limit
+	room int // bytes left; negative if the batch holds a single oversized change
 }
 
 // add appends a change to the batch if it fits, and reports whether it did. The first change is always

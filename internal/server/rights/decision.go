@@ -113,14 +113,14 @@ func (p *policy) decide(principal string, v Verb, on Resource) (by *rule, refusa
 func (r *rule) denies() bool { return r != nil && r.deny }
 
 // cronPrefix is prepended to a cron job's name to form the names of its lock and map. The prefix must never change,
-// because mutual exclusion depends on all releases using the same names. Permissions on a job's own name therefore
-// extend to the prefixed names (invariant 7).
+// because mutual exclusion depends on all releases using the same names. Since the prefix cannot be removed,
+// permissions on a job's own name extend to the prefixed names (invariant 7).
 const cronPrefix = "cron/"
 
 func (r *rule) isForCron() bool { return r != nil && strings.HasPrefix(r.name, cronPrefix) }
 
-// ruleForJob returns the rule that grants access to a cron job's lock or map by matching the job's name without
-// cronPrefix. It returns nil unless prefix rules allow the verb on both a lock and a map with that name.
+// ruleForJob strips cronPrefix from the name of a cron job's lock or map, and returns the rule that grants access to
+// the remaining name. It returns nil unless prefix rules allow the verb on both a lock and a map with that name.
 func (r *ruleSet) ruleForJob(v Verb, on Resource) (by *rule) {
 	kinds := []Kind{Kind(core.Lock), Kind(core.Map)}
 	job, ok := strings.CutPrefix(on.Name, cronPrefix)

@@ -8,8 +8,9 @@ import (
 	"coordd.dev/internal/server/oidc"
 )
 
-// This file rejects mappings that unrelated users of the issuer's platform could match. Any user of a platform
-// can request a token with any audience, and can choose the names of branches, environments and workflows.
+// The checks in this file reject a mapping if it could match the tokens of unrelated users of the issuer's platform.
+// Any user of a platform can request a token with any audience, and can choose the names of branches, environments and
+// workflows.
 
 // These expressions recognize a platform by its issuer URL.
 var (

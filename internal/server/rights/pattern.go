@@ -6,7 +6,7 @@ import (
 	"unicode"
 )
 
-// A pattern matches the names that a deny rule covers in addition to its literal name or prefix.
+// A pattern widens a deny rule. It matches additional names, beyond the rule's literal name or prefix.
 type pattern struct {
 	head string         // the literal prefix of all matching names
 	rest *regexp.Regexp // matches the text after head; nil if the name must equal head

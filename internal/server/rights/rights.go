@@ -27,8 +27,8 @@ const (
 	// checkInterval is the minimum time between checks for changes to the file.
 	checkInterval = time.Second
 
-	// mtimeGranularity is the coarsest expected resolution of modification times. If the file was read within this time
-	// of its last write, a later write might not change the timestamp, so the file is read again.
+	// mtimeGranularity is the coarsest expected resolution of modification times. Two writes within this interval can
+	// have the same timestamp. Therefore, a file that was read that soon after a write is read again.
 	mtimeGranularity = 2 * time.Second
 )
 
@@ -49,8 +49,8 @@ type Rights struct {
 	opened    time.Time
 	lastCheck atomic.Int64 // when the file was last checked, in nanoseconds since r.opened
 
-	// mu is held while the file is checked. The fields below describe the file that was read last,
-	// even if its content was not valid.
+	// mu is held while the file is checked. The fields below describe the most recently read version of the file, even
+	// if it was invalid.
 	mu     sync.Mutex
 	info   fs.FileInfo // nil if the last attempt to read failed
 	readAt time.Time

@@ -273,8 +273,8 @@ func (r *ruleSet) decideName(v Verb, k Kind, name string) (allowed bool, by *rul
 // decidePrefix reports whether the rules allow a verb on all names that begin with prefix, and returns the deciding
 // rule. AnyKind means all object kinds that are not optional.
 //
-// It scans all rules, because such calls are rare. It errs on the side of denial: a rule for all kinds counts as
-// withholding a verb even where a rule for the specific kind takes precedence.
+// decidePrefix scans all rules, which is acceptable because it is rarely called. It errs on the side of denial: if a
+// narrower rule for all kinds withholds the verb, access is denied even if a rule for the specific kind overrides it.
 func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed bool, by *rule) {
 	if k == AnyKind {
 		for each := range core.Kinds() {
@@ -290,7 +290,7 @@ func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed bool, by 
 	m := match{verb: v}
 	var withdraws *rule // a narrower rule that withholds the verb for some names under the prefix
 	narrower := func(p permission) {
-		m.add(p, 0) // with specificity 0, only the denied verbs count
+		m.add(p, 0) // specificity 0 makes add record only denials
 		if p.allow != 0 && !p.allow.has(v) {
 			withdraws = earlier(withdraws, p.allowRule)
 		}

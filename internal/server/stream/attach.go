@@ -164,8 +164,8 @@ func (a *attachment) serveShared() error {
 // sendNext sends the next message from the outbox, if any, and reports whether it should be called
 // again. If the stream has ended, it also returns a function that builds the error for the client.
 func (a *attachment) sendNext() (more bool, end func() error) {
-	// Finish sending the previous batch before taking more outcomes from the outbox. Then tell the
-	// caller to call sendNext again, because new outcomes might have arrived in the meantime.
+	// Finish sending the previous batch before taking more outcomes from the outbox. Then tell the caller to call
+	// sendNext again, because new outcomes might have arrived while that batch was being sent.
 	continued := a.unsent.hasMessage()
 	if !continued {
 		a.takeOutbox()
@@ -254,9 +254,9 @@ func (a *attachment) endReading(err error) {
 	a.cut(func() error { return err })
 }
 
-// readShared lets the connection's shared goroutine read this stream. That goroutine must never block,
-// because it also serves other sessions. If too much of this stream's data is waiting to be applied,
-// readShared therefore returns, and the stream's own goroutine waits for the backlog to shrink.
+// readShared lets the connection's shared goroutine read this stream. That goroutine must never block, because it also
+// serves other sessions. Therefore, readShared returns when too much of this stream's data is waiting to be applied.
+// The stream's own goroutine then waits for the backlog to shrink.
 func (a *attachment) readShared() error {
 	var invalid error
 	err := a.part.ReceiveWith(func() bool {

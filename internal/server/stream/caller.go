@@ -52,10 +52,10 @@ func (c *Caller) Accept() {
 	}
 }
 
-// offer delivers an Answer from the log. Until Accept is called, offer saves the first Answer instead
-// of delivering it. If the saved Answer is a grant, a later outcome that ends the hold overwrites it.
-// Once the hold has ended, the state machine might accept a different call with the same request id,
-// and that call must not receive the old grant.
+// offer delivers an Answer from the log. Until Accept is called, offer saves the first Answer instead of delivering
+// it. If the saved Answer is a grant, a later outcome that ends the hold overwrites it. This is necessary because,
+// once the hold has ended, the state machine might accept a different call with the same request id, and that call
+// must not receive the old grant.
 func (c *Caller) offer(a Answer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

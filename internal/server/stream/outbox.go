@@ -55,7 +55,7 @@ type outbox struct {
 	attached *machine.Event  // sent before the queue
 	renewal  machine.Renewal // also sent before the queue; 0 if there is none
 	queue    []protocol.Outcome
-	bytes    int          // total size of the queue and attached fields
+	bytes    int          // combined size of o.queue and o.attached
 	slots    int          // the part of that size that is used by slot ranges
 	sending  int          // size of the batch that the handler is sending
 	end      func() error // builds the error for the client; nil until the stream is cut

@@ -6,8 +6,8 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// maxReasons is the maximum number of explanations that a stream stores for rejected ops until their
-// outcomes are sent. If more ops are rejected, the client receives only an error code for them.
+// maxReasons limits how many explanations a stream stores for rejected ops whose outcomes have not been sent yet. If
+// more ops are rejected, the client receives only an error code for the additional ones.
 const maxReasons = 1_024
 
 // reasons stores this node's explanation for each rejected op until the op's outcome is sent to the

@@ -26,8 +26,8 @@ const (
 	// warnInterval is the time between two warnings about the same limit.
 	warnInterval = 10 * time.Minute
 
-	// minResultLimit is the lower bound for the cluster's limit on stored results. With a lower limit, the data
-	// budget would be too small for all the data that one session may keep (rule B10).
+	// minResultLimit is the lower bound for the cluster's limit on stored results. The data budget is a fraction of
+	// that limit, and must be large enough for all the data that one session may keep (rule B10).
 	minResultLimit = session.DataBudgetDivisor * session.MaxDataBytes
 )
 
@@ -94,8 +94,8 @@ func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
 	proposals.Wait()
 }
 
-// resultLimit returns the cluster's limit on quota.ResultBytes, which follows the nodes' capacity (rule Q6). It
-// ignores small differences from the current limit, because free disk space changes constantly.
+// resultLimit returns the cluster's limit on quota.ResultBytes, which is derived from the nodes' capacity (rule Q6).
+// It ignores small differences from the current limit, because free disk space changes constantly.
 func resultLimit(usages []capacity.Usage, current int64) int64 {
 	limit := quota.ResultBytes.Max()
 	for _, u := range usages {

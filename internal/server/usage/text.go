@@ -55,7 +55,7 @@ func amount(r quota.Resource, n int64) string {
 	return humanize.Comma(n)
 }
 
-// advice suggests the commands that free the resources a client is using.
+// advice suggests commands for freeing the resources that a client is using.
 func advice(u quota.Usage) string {
 	flag := ""
 	if name := u.Client.Principal(); name != "" {

@@ -58,7 +58,7 @@ type Pool struct {
 	turns   []quota.Client            // the keys of the waiting map, in the order in which they are served
 	timer   *time.Timer               // runs reclaim; nil unless a run is scheduled
 
-	displaced int // watches that could not resume since reclaim last ran
+	displaced int // number of watches that found no room to resume since the last run of reclaim
 }
 
 // A response is an encoded WatchResponse.
@@ -204,11 +204,12 @@ func (p *Pool) reclaimStalled() (aborted int) {
 	return p.abort(stalled, displaced)
 }
 
-// abort aborts stalled watches, starting with those that retain the most memory. It aborts at least n of them,
-// and more if the pool is full. The additional aborts have two limits, each equal to half of p.guaranteed.
-// First, one call frees at most that much memory, so that the clients do not all reconnect at once. Second, the
-// remaining stalled watches may retain that much in total, because aborting many watches that share one value
-// would free almost nothing.
+// abort aborts stalled watches, starting with those that retain the most memory. It aborts at least n of them. If the
+// pool is full, it continues until one of these conditions is met:
+//
+//   - It has freed half of p.guaranteed. This limit keeps the clients from all reconnecting at once.
+//   - The remaining stalled watches retain at most half of p.guaranteed. Without this limit, abort could
+//     disconnect many watches that share one value, which would free almost nothing.
 func (p *Pool) abort(stalled []*Queue, n int) (aborted int) {
 	var retained int64
 	for _, q := range stalled {
