@@ -16,7 +16,7 @@ const maxRefill = 1 << 61
 type bucket struct {
 	rate     core.Rate
 	burst    int64
-	changed  bool // Set was called, so the limiter accepts requests that specify other settings
+	changed  bool // true after Set; requests are then accepted even if their settings differ
 	tokens   float64
 	at       core.Clock // when the tokens field was last updated
 	reserved int64      // tokens that pending reservations have yet to take

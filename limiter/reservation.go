@@ -33,7 +33,8 @@ func (t *Table) ExpectedWait(a core.Arm, queued int64) int64 {
 	b.refill(t.now)
 	at := b.timeOf(b.reserved + queued + a.N)
 	if key, ok := t.reservations.Last(reservationKey{a.On, math.MaxUint64}); ok && key.object == a.On {
-		// The last reservation keeps its due time even if earlier calls were cancelled.
+		// The new reservation must come after the last one, whose due time does not move up when earlier calls are
+		// cancelled.
 		last, _ := t.reservations.Get(key)
 		at = max(at, b.after(last.at, float64(a.N)))
 	}

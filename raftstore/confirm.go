@@ -58,13 +58,12 @@ type round struct {
 // A roundQueue passes rounds to the goroutine that runs them. Each period of leadership has its own queue.
 type roundQueue struct {
 	term uint64
-	wake chan struct{} // holds one value while next is set
+	wake chan struct{} // contains one signal whenever the next field is not nil
 	next *round        // the round that callers are joining, which has not started yet; guarded by Log.mu
 }
 
-// joinRound returns the next round of leadership checks. A caller must never join a round that is
-// already in progress, because the other nodes might have responded before the call began. A new
-// leader could have been elected since then.
+// joinRound returns the next round of leadership checks. A caller must never join a round that is already in
+// progress. The other nodes might have responded to that round before the call began, and then elected a new leader.
 func (l *Log) joinRound(term uint64) (*round, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -128,9 +127,9 @@ func (l *Log) takeRound(q *roundQueue) *round {
 	return r
 }
 
-// finishRound delivers a round's result to its callers. If the round failed, the error includes the
-// cause as text instead of wrapping it. This prevents errors.Is from matching ErrUnknown or
-// context.Canceled, which would mislead callers.
+// finishRound delivers a round's result to its callers. If the round failed, the error includes the cause as text
+// instead of wrapping it. A wrapped cause would mislead callers, because errors.Is could then match ErrUnknown or
+// context.Canceled.
 func (l *Log) finishRound(r *round, cause error) {
 	defer close(r.done)
 	if cause == nil {

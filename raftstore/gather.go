@@ -65,7 +65,8 @@ func (g *gatherer) next(size, missed int, took time.Duration) (want int, limit t
 	g.active[0], g.wanted = size+missed, 0
 	sorted := g.active
 	slices.Sort(sorted[:])
-	callers := sorted[len(sorted)/4] // the lower quartile excludes occasional callers
+	// Use the lower quartile, so that callers that submit only occasionally are not counted.
+	callers := sorted[len(sorted)/4]
 	switch {
 	case g.rest > 0:
 		g.rest--

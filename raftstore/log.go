@@ -164,7 +164,7 @@ func (l *Log) ProposeWeighted(ctx context.Context, cmd []byte, weight int) (inde
 
 // A pendingPropose receives the result of a Propose call. Instances are pooled.
 type pendingPropose struct {
-	ready  chan struct{} // buffered so that done never blocks
+	ready  chan struct{} // buffered, so that the done callback never blocks
 	done   func(uint64, any, error)
 	index  uint64
 	result any

@@ -13,7 +13,8 @@ type Pacer interface {
 
 const (
 	// pacedEntriesPerSecond is the target number of entries per second while a Pacer limits the write rate. Each
-	// entry may use that fraction of one second's bytes. Small entries keep the delays between them short.
+	// entry may contain the allowed bytes per second divided by this number. Small entries keep the delays between
+	// entries short.
 	pacedEntriesPerSecond = 20
 
 	// maxPaceDelay limits the delay that follows a single large command, because the delay stalls all other sources
@@ -27,8 +28,8 @@ type throttle struct {
 	ready <-chan time.Time // fires when the current delay ends; nil if there is no delay
 }
 
-// take is like fairQueue.take, but takes only as much as the pace allows, and then starts the delay before
-// the next batch.
+// take is like fairQueue.take, but takes only as many commands as the rate limit allows. It then starts the delay
+// that must pass before the next batch.
 func (t *throttle) take(q *fairQueue, batch []command, limit int) []command {
 	var rate, size int64
 	if t.pacer != nil {

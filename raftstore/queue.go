@@ -110,7 +110,7 @@ type fairQueue struct {
 	free     []*sourceQueue // empty queues kept for reuse, to avoid allocations
 }
 
-// maxFreeQueues limits fairQueue.free, and the capacity of each queue in it.
+// maxFreeQueues limits both the length of fairQueue.free and the capacity of each queue in that list.
 const maxFreeQueues = 1 << 10
 
 // A sourceQueue holds the commands from one source.

@@ -22,7 +22,8 @@ import (
 func newWatchBuffers(cfg *Config) *watchbuffer.Pool {
 	return watchbuffer.New(watchbuffer.Config{
 		MaxBytes: cfg.WatchBytes, Logger: cfg.Logger,
-		Charge: func(before, after int64) { cfg.Capacity.ChargeNode(after/2 - before/2) }, // halved, like all serving costs
+		// Like all other serving costs, the buffers are charged at half their size.
+		Charge: func(before, after int64) { cfg.Capacity.ChargeNode(after/2 - before/2) },
 		Exhausted: func() bool {
 			return cfg.Capacity.Exhausted(&capacity.Request{Class: capacity.Serving, Resumes: true}) != ""
 		},

@@ -285,8 +285,8 @@ func commitSeconds() []float64 {
 	}
 }
 
-// lockSeconds returns the bucket boundaries for waits and holds. They range from the duration of a commit to an
-// hour-long job.
+// lockSeconds returns the bucket boundaries for wait times and hold times. The boundaries range from the duration of
+// a commit to one hour.
 func lockSeconds() []float64 {
 	return append(commitSeconds(), 30, 60, 300, 900, 3600)
 }
@@ -354,8 +354,8 @@ func (e End) String() string {
 	return nameOf(uint8(e), "released", "expired", "replaced", "revoked", "left", "transferred", "delay_over", "acknowledged", "completed")
 }
 
-// nameOf returns names[i-1], or "other" for a value that this version does not know. Such events are still
-// counted, in a separate series.
+// nameOf returns names[i-1], or "other" if this version does not know the value i. Events with unknown values are
+// therefore still counted, in a separate series.
 func nameOf(i uint8, names ...string) string {
 	if i == 0 || int(i) > len(names) {
 		return "other"

@@ -11,7 +11,7 @@ import (
 type Log struct {
 	mu      sync.Mutex
 	text    strings.Builder
-	written chan struct{} // closed by the next write; nil if nobody has waited since the last one
+	written chan struct{} // closed by the next write; nil if nobody has waited since the previous write
 }
 
 // Write appends to the log. It never fails.

@@ -49,7 +49,9 @@ func Eventually(t testing.TB, check func() error) {
 	t.Helper()
 	deadline := time.Now().Add(Patience)
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
-		late := time.Now().After(deadline) // read the clock first, so that the condition is checked once more after a stall
+		// Read the clock before calling check. If the process stalls past the deadline, check then runs once more
+		// before the test fails.
+		late := time.Now().After(deadline)
 		err := check()
 		if err == nil {
 			return

@@ -71,8 +71,8 @@ func testConfirm(h *harness) {
 	})
 }
 
-// Confirm succeeds as long as the leader can reach a majority. It fails once the leader is partitioned from the
-// majority, and keeps failing when the node rejoins after another node has become the leader.
+// Confirm succeeds as long as the leader can reach a majority, and fails once the leader is partitioned from the
+// majority. If another node then becomes the leader, Confirm still fails on the old leader after the partition heals.
 func testConfirmDeposed(h *harness) {
 	h.withStableLeader(func(leader *node) error {
 		term, others := leader.leadingTerm(), allExcept(h, leader.number)
@@ -121,7 +121,9 @@ func testConfirmLateAnswers(h *harness) {
 					h.t.Error("a leader that is cut off confirms its term with answers from before the call")
 				}
 			})
-			h.pause(h.t.Context()) // let the second Confirm begin; if it begins later, the test passes but proves less
+			// Give the second Confirm time to begin. If it begins too late, the test passes without covering this
+			// race.
+			h.pause(h.t.Context())
 		}
 		leader.delaying.delay.Store(&delay)
 		err := h.confirm(leader, term)

@@ -104,7 +104,7 @@ func (h *harness) start(i int) *node {
 	return n
 }
 
-// setNode replaces node i. nil means that it is not running.
+// setNode replaces node i with n. A nil n marks the node as not running.
 func (h *harness) setNode(i int, n *node) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -173,9 +173,9 @@ func (h *harness) awaitLeaderWhere(stop <-chan *node, accept func(n *node, term 
 	}
 }
 
-// withStableLeader calls the do function with the current leader. If leadership changes during the call, the function
-// must return an error, and it is then called again with the next leader. In a synctest bubble, nodes never stall, so
-// the first call must succeed.
+// withStableLeader calls the given function with the current leader. The function must return an error if leadership
+// changes during the call. withStableLeader then retries with the next leader. In a synctest bubble, nodes never
+// stall, so the first call must succeed.
 func (h *harness) withStableLeader(do func(leader *node) error) {
 	h.t.Helper()
 	for began := time.Now(); ; {
@@ -266,9 +266,9 @@ func (h *harness) startLoad() (stop func()) {
 	}
 }
 
-// pause lets time pass between two commands. In a bubble, the clock advances only when all goroutines
-// are blocked. In real time, callers that never paused would starve the nodes of CPU while there is
-// no leader.
+// pause sleeps briefly between two commands. In a bubble, callers must sleep because the clock advances only when all
+// goroutines are blocked. In real time, they must sleep so that they do not starve the nodes of CPU while there is no
+// leader.
 func (h *harness) pause(ctx context.Context) {
 	d := time.Millisecond
 	if h.bubble {

@@ -101,9 +101,9 @@ func testDeposed(h *harness) {
 	h.checkAll()
 }
 
-// checkCutOff checks that the results from a partitioned leader are ErrUnknown at first, and only
-// ErrNotLeader after that. It returns an error if there is no ErrUnknown, because that means that
-// the node was no longer the leader when it was partitioned.
+// checkCutOff checks the results from a partitioned leader: the first ones must be ErrUnknown, and all the rest must
+// be ErrNotLeader. If no result is ErrUnknown, the node had already lost leadership before the partition, and
+// checkCutOff returns an error.
 func (h *harness) checkCutOff(outcomes []commandResult) error {
 	unknown := 0
 	for i, o := range outcomes {

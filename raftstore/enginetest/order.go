@@ -60,7 +60,7 @@ func testSubmitOrder(h *harness) {
 	h.checkAll()
 }
 
-// firstError returns the first error that is not tolerated or, if there is none, the first error.
+// firstError returns the first error that is not tolerated. If all errors are tolerated, it returns the first one.
 func firstError(errs []error, tolerated func(error) bool) error {
 	var toleratedError error
 	for _, err := range errs {
@@ -143,7 +143,7 @@ func (h *harness) tick(n *node, term uint64) error {
 		if !lead.Leading || lead.Term != term {
 			return raftstore.ErrNotLeader
 		}
-		n.log.Tick() // runs more than once only if the leadership state changed
+		n.log.Tick() // called again only after the leadership state changes
 		select {
 		case <-applied:
 		case <-changed:
@@ -153,7 +153,7 @@ func (h *harness) tick(n *node, term uint64) error {
 	}
 }
 
-// An entry that was proposed in another term is never applied.
+// An entry is never applied if it was proposed in a term other than the leader's current term.
 func testOtherTerm(h *harness) {
 	h.withStableLeader(func(leader *node) error {
 		state, _ := leader.engine.State()

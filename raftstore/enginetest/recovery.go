@@ -133,8 +133,8 @@ func testCutOffFollower(h *harness) {
 	leader := h.awaitLeader()
 	late := allExcept(h, leader.number)[0]
 	h.cluster.Partition(allExcept(h, late))
-	// Commit more entries than fit in one message, because a message sent before the partition can still
-	// arrive after it.
+	// A message that was sent before the partition can still reach the partitioned node. Commit more entries than fit
+	// in one message, so that the node falls behind even then.
 	for range 200 {
 		h.commit(late)
 	}
@@ -184,9 +184,9 @@ func (h *harness) wantNodesStop(want error, appendEntry func(leader *node) error
 	h.wantMajorityFailed(want)
 }
 
-// commitsAgain waits until either a node fails or a new command is committed, and reports whether the
-// command was committed. If so, every earlier entry has either been applied by all nodes that have not
-// failed, or will never be applied.
+// commitsAgain waits until a node fails or a new command is committed, and reports whether the command was committed.
+// A true result means that the outcome of every earlier entry is final: either all surviving nodes have applied the
+// entry, or it will never be applied.
 func (h *harness) commitsAgain() bool {
 	h.t.Helper()
 	failed := h.failures()

@@ -74,7 +74,8 @@ func (e *Engine) restore(ctx context.Context, m manifest) error {
 	}
 	e.applied, e.grown = m.Index, trigger.Growth{}
 	e.reached.Store(m.Index)
-	e.trailing.clear() // the entries tracked so far precede the snapshot, so the next entry does not follow them
+	// Forget the tracked entries. They precede the snapshot, so there is a gap between them and the next entry.
+	e.trailing.clear()
 	return nil
 }
 

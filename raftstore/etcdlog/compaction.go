@@ -13,12 +13,13 @@ import (
 // etcd keeps all revisions of all keys until its history is compacted: by etcd itself, by this package,
 // or by hand. Without compaction etcd grows until it is full.
 const (
-	// maxYoungRevisions is the revision count above which CheckCompaction fails if etcd has never compacted its
-	// history. Fewer revisions prove nothing, because etcd's own compactor waits until there is something to compact.
+	// maxYoungRevisions is the number of revisions that CheckCompaction tolerates in an etcd that has never compacted
+	// its history. With so few revisions, auto-compaction may be enabled but not have run yet, because it waits until
+	// there is something to compact.
 	maxYoungRevisions = 10_000
 
-	// maxHistory is the number of uncompacted revisions at which a running node logs a warning. With small
-	// entries, they take about 250 MB of etcd's default 2 GB quota.
+	// maxHistory is the number of uncompacted revisions at which a running node logs a warning. With small entries,
+	// that many revisions use about 250 MB of etcd's default 2 GB quota.
 	maxHistory = 500_000
 
 	// compactTimeout limits how long to wait for a compaction. After a timeout, the compaction continues in etcd.
@@ -86,7 +87,7 @@ func (e *Engine) compact(ctx context.Context, revision int64) {
 // A historyMonitor detects whether etcd's history is being compacted. It is owned by the updateStats
 // goroutine.
 type historyMonitor struct {
-	since  int64 // the revision at which the history was last found compacted, or the first revision seen
+	since  int64 // etcd's revision when a check last detected a compaction; initially, the first revision seen
 	warned bool
 }
 

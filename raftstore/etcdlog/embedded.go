@@ -58,15 +58,14 @@ func (e *Engine) leadsEtcd() (leads bool, changed <-chan struct{}) {
 }
 
 // demotionInterval is how often a leader checks that its etcd member is still the etcd leader. Polling is necessary
-// because etcd announces a new leader, but not the loss of leadership. After a transfer, the interval also gives the
-// term time to end gracefully.
+// because etcd announces a new leader, but not the loss of leadership. The leader resigns only after two consecutive
+// checks fail, which gives a leadership transfer time to end the term gracefully.
 const demotionInterval = 200 * time.Millisecond
 
 var errDemoted = errors.New("this node's etcd member is no longer the leader")
 
-// whenDemoted calls resign if the local member loses the etcd leadership before stop is called. A
-// partitioned leader would otherwise keep its clients waiting until its lease expired, long after another
-// node had taken over.
+// whenDemoted calls resign if the local member loses the etcd leadership before stop is called. Without this check, a
+// partitioned leader would keep its clients waiting until its lease expired, long after another node had taken over.
 func (e *Engine) whenDemoted(ctx context.Context, resign func(error)) (stop func()) {
 	if e.cfg.Embedded == nil {
 		return func() {}
@@ -112,9 +111,9 @@ func (e *Engine) changeEtcdMembers(do func() error) error {
 	return do()
 }
 
-// transferEtcd implements Transfer for embedded etcd. It transfers the etcd leadership first, because
-// this node would otherwise take over again immediately. By the time transferEtcd ends the term, the
-// new leader may already have deposed this node.
+// transferEtcd implements Transfer for embedded etcd. It transfers the etcd leadership before it ends this node's
+// term, because a node that still hosted the etcd leader would immediately win the next term. The new leader may
+// depose this node between the two steps, which counts as success.
 func (e *Engine) transferEtcd(ctx context.Context, id string) error {
 	other := func(m raftstore.Member) bool { return m.Voter && m.ID != e.cfg.Self.ID && (id == "" || m.ID == id) }
 	switch state, _ := e.state.Get(); {

@@ -36,7 +36,7 @@ type Engine struct {
 	failure error                  // why this node cannot continue; set before failed is closed
 	failed  chan struct{}          // closed when the node fails
 	trouble atomic.Pointer[string] // the last etcd error; nil while requests succeed
-	reached atomic.Uint64          // copy of the applied field that Stats can read concurrently
+	reached atomic.Uint64          // a copy of Engine.applied, so that Stats can read it concurrently
 	latency atomic.Int64           // moving average latency of successful attempts, in nanoseconds
 	free    atomic.Int64           // free disk space, as last reported by Config.Disk
 
@@ -105,7 +105,8 @@ func (e *Engine) Name() string { return "etcd" }
 
 // State implements [raftstore.Engine].
 func (e *Engine) State() (raftstore.State, <-chan struct{}) {
-	e.noticePause() // right after a process pause, watchForPauses may not have noticed it yet
+	// If the process has just resumed from a pause, watchForPauses may not have noticed the pause yet.
+	e.noticePause()
 	s, changed := e.state.Get()
 	if s.Term == s.unreachableTerm {
 		s.LeaderID = ""

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// A node reads the log in pages. The first page has only minPage entries, because each entry can be
-	// almost 1 MiB. The page size then doubles up to maxPage, but is reset after a page of more than
-	// pageBytes.
+	// A node reads the log in pages. The first page has only minPage entries, because each entry can be almost 1 MiB.
+	// The number of entries then doubles with each page, up to maxPage. It drops back to minPage whenever a page is
+	// larger than pageBytes.
 	minPage, maxPage = 16, 512
 	pageBytes        = 1 << 20
 )
@@ -193,7 +193,7 @@ func (e *Engine) applyNext(kv *mvccpb.KeyValue) error {
 	return nil
 }
 
-// apply applies the next entry to the Machine. If the entry was proposed in a different term, every
+// apply applies the next entry to the Machine. If the entry was proposed in one term but appended in another, every
 // node skips it, and apply returns errOtherTerm.
 func (e *Engine) apply(r record) ([]any, error) {
 	entry, err := raftstore.DecodeEntry(r.data)

@@ -32,7 +32,9 @@ func Found(ctx context.Context, client *clientv3.Client, prefix, cluster string)
 func FoundOnly(ctx context.Context, client *clientv3.Client, prefix, cluster string) (string, error) {
 	const all = "\x00" // etcd interprets the range from this key to itself as all keys
 	reads := []clientv3.Op{clientv3.OpGet(prefix + keyCluster), clientv3.OpGet(all, clientv3.WithFromKey(), clientv3.WithLimit(1))}
-	res, err := client.Txn(ctx).Then(reads...).Commit() // read first, because the comparison below makes every member read all values
+	// Check with a plain read first. The comparison below is expensive if etcd is not empty, because it makes every
+	// member read all values.
+	res, err := client.Txn(ctx).Then(reads...).Commit()
 	if err == nil && res.Responses[1].GetResponseRange().Count == 0 {
 		empty := clientv3.Compare(clientv3.CreateRevision(all), "=", 0).WithRange(all)
 		if res, err = client.Txn(ctx).If(empty).Then(bootstrapOps(prefix, cluster)...).Else(reads...).Commit(); err == nil && res.Succeeded {

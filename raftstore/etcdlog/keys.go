@@ -10,8 +10,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// These are the log's keys, without the prefix. All nodes watch the keys from "heir" through
-// "member/", which sort as a single range that excludes the entries.
+// These are the log's keys, without the prefix. All nodes watch the key range from "heir" through "member/". The
+// names sort so that this range excludes the entries.
 const (
 	keyCluster   = "cluster"
 	keyEntries   = "entry/"

@@ -62,9 +62,9 @@ func (e *Engine) campaign(ctx context.Context, lease clientv3.LeaseID) (*leader,
 	if err != nil || v.leader != me {
 		return nil, err
 	}
-	// This node is the leader. It won either in this attempt, in an earlier attempt of this transaction, or
-	// long ago. In all three cases the tail is final, because no other node can append, and this node waits
-	// for the result of each of its appends.
+	// This node is the leader. It won in this attempt of the transaction, in an earlier attempt, or in an earlier
+	// campaign. In all three cases, no append can still change the tail: other nodes cannot append, and this node
+	// always waits for the results of its own appends.
 	l := &leader{engine: e, view: v, term: v.term, tail: s.tail, first: s.first, manifest: s.manifest, leadershipRevision: s.revision}
 	if e.termStart.term != l.term {
 		e.termStart = position{l.tail, l.term}
@@ -127,8 +127,9 @@ func (l *leader) applyLeadershipChange(ctx context.Context, res clientv3.WatchRe
 	return err
 }
 
-// reloadView replaces a watch whose revision has been compacted, without interrupting the term. This often
-// happens when a watch resumes on another connection, because the watched keys rarely change.
+// reloadView reloads the view and restarts the watch after etcd has compacted the watch's revision. The term
+// continues. Because the watched keys rarely change, the revision has often been compacted by the time a watch
+// resumes on another connection.
 func (l *leader) reloadView(ctx context.Context) error {
 	s, err := l.engine.readLogState(ctx)
 	if err != nil {
@@ -225,9 +226,8 @@ func (l *leader) resolveAppend(index uint64, res *clientv3.TxnResponse) error {
 	return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errDeposed)
 }
 
-// transfer ends the term and chooses the next leader. If successor is empty, it chooses the
-// longest-running voter, because during a rolling restart clients might still be reconnecting to the
-// others.
+// transfer ends the term and chooses the next leader. If successor is empty, it chooses the longest-running voter.
+// During a rolling restart, clients might still be reconnecting to the voters that started more recently.
 func (l *leader) transfer(ctx context.Context, successor string) error {
 	if successor == l.engine.cfg.Self.ID {
 		return nil

@@ -137,14 +137,14 @@ const maxPause = 2 * time.Second
 // the log when the process started or last resumed from a pause. Other nodes keep writing during a
 // pause, and etcd's watch needs some time afterwards to deliver their entries.
 type freshness struct {
-	pauses  atomic.Uint64 // number of pauses plus one, so that it never equals an unset caughtUpSince
+	pauses  atomic.Uint64 // the number of pauses plus one, because 0 is reserved in caughtUpSince
 	resumed chan struct{} // wakes the run goroutine after a pause
 
 	mu      sync.Mutex
 	lastRun time.Time // when the process was last seen running
 
-	// caughtUpSince is the value of the pauses counter just before this node last read the whole log, or 0 if the
-	// node is marked as behind. It is owned by the run goroutine.
+	// caughtUpSince is the value that the pauses counter had just before this node last read the whole log. It is 0
+	// if the node is marked as behind. It is owned by the run goroutine.
 	caughtUpSince uint64
 }
 
@@ -204,10 +204,9 @@ func (e *Engine) markBehind() {
 	e.publishBehind()
 }
 
-// confirmLeadership checks with etcd after a pause that this node is still the leader. If it is, no
-// other node has written to the log. The transaction includes a read, so that a majority of etcd's
-// members must confirm it. An empty transaction would be served by a single member, which might have
-// been suspended too.
+// confirmLeadership asks etcd whether this node is still the leader after a process pause. If so, no other node has
+// written to the log. The transaction includes a read, which forces etcd to consult a majority of its members. An
+// empty transaction would be served by a single member, which might have been suspended too.
 func (l *leader) confirmLeadership(ctx context.Context) error {
 	before := l.engine.freshness.pauses.Load()
 	if _, err := l.write(ctx, txn{then: []clientv3.Op{clientv3.OpGet(keyLeader)}}); err != nil {

@@ -49,9 +49,8 @@ func (e *Engine) register(ctx context.Context, lease clientv3.LeaseID) error {
 	return nil
 }
 
-// claimRecord attaches this node's record to its lease. It returns false if the record has changed
-// since the given revision, which can happen if the lease of the node's previous process has just
-// expired.
+// claimRecord attaches this node's member record to the given lease. It returns false if the record has changed since
+// the given revision. That can happen after a restart, if the previous process's lease has just expired.
 func (e *Engine) claimRecord(ctx context.Context, lease clientv3.LeaseID, me raftstore.Member, revision int64) (done bool, err error) {
 	key := memberKey(me.ID)
 	res, err := e.commit(ctx, txn{
@@ -132,9 +131,9 @@ func (l *leader) changeMember(ctx context.Context, op clientv3.Op) error {
 		return err
 	}
 	if op.IsDelete() && res.Responses[0].GetResponseDeleteRange().Deleted == 0 {
-		// The record is already gone, because an earlier attempt deleted it or its lease expired. The watch
-		// reports that deletion at an older revision than this transaction's, so awaitRevision would wait
-		// forever.
+		// The record is already gone, because an earlier attempt deleted it or its lease expired. The watch reports
+		// that deletion at an older revision, and never reports this transaction's revision. Update the view
+		// directly, because awaitRevision would wait forever.
 		l.view.dropKey(string(op.KeyBytes()))
 	} else {
 		l.awaitRevision(ctx, res.Header.Revision)

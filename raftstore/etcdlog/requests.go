@@ -18,7 +18,7 @@ const (
 	// latency of recent requests, because resending an entry to a slow etcd only adds to its load.
 	requestTimeout = time.Second
 
-	// retryDelay is the backoff between attempts. No new attempt starts after retryLimit.
+	// retryDelay is the backoff between attempts. Retries stop once retryLimit has passed since the first attempt.
 	retryDelay = 100 * time.Millisecond
 	retryLimit = 10 * time.Second
 )

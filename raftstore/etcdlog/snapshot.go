@@ -199,8 +199,8 @@ func (j *snapshotJob) publishManifest(ctx context.Context) error {
 // are always kept.
 //
 // A duplicate of the transaction might arrive late. The transaction therefore requires that the manifest
-// is unchanged and that "first" does not move backwards. It never deletes chunks with later names, which
-// may belong to a snapshot in progress.
+// is unchanged and that "first" does not move backwards. It also never deletes the chunks of newer snapshots,
+// because one of them may be in progress.
 func (j *snapshotJob) truncate(ctx context.Context, previous, before string) error {
 	e := j.leader.engine
 	first := j.first

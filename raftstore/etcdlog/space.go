@@ -16,13 +16,13 @@ import (
 // documented auto-compaction, that is five to ten minutes after the truncation. Truncating needs a snapshot,
 // which itself needs space. The engine therefore acts in stages as the database fills:
 //
-//	50%  Snapshots are taken early, while they still fit. This threshold includes the snapshot.
+//	50%  Snapshots are taken early, while they still fit. The next snapshot counts toward this threshold.
 //	75%  The caller should stop appending payloads (Stats.EtcdLimit).
-//	80%  Other commands are paced, so that the space up to 95% lasts until the next compaction.
+//	80%  Other commands are rate-limited, so that usage stays below 95% until the next compaction.
 //	90%  Only small snapshots may go beyond this level.
 //
-// Once etcd has compacted what a snapshot replaces, at least the snapshot's own size is free again. There is
-// therefore room for the next snapshot unless the state has grown, and that growth is counted as used space.
+// A snapshot replaces older data. When etcd compacts that data, it frees at least as much space as the snapshot
+// took. The next snapshot therefore fits unless the state has grown, so the engine counts any growth as used space.
 const (
 	earlySnapshotPercent = 50
 	payloadPercent       = 75
@@ -32,7 +32,7 @@ const (
 
 	// These limits apply to parts of the log, and are also percentages of the quota.
 	maxLogPercent      = 7 // cap on Config.SnapshotBytes
-	minLogPercent      = 2 // space that an early snapshot must free to be worthwhile
+	minLogPercent      = 2 // an early snapshot is taken only if it frees at least this much
 	maxTrailingPercent = 2
 	maxPreviousPercent = 5 // size limit for keeping the previous snapshot, which followers may still be reading
 
@@ -62,7 +62,7 @@ type space struct {
 	quota     int64 // 0 if it is unknown
 	inUse     int64 // space used by all clients, including history; 0 if it is unknown
 	state     int64 // size of the next snapshot
-	reclaimed bool  // etcd has compacted what the latest truncation deleted
+	reclaimed bool  // etcd has compacted its history past the latest truncation
 }
 
 func (s space) percent(n int64) int64 { return cmp.Or(s.quota, DefaultQuota) / 100 * n }
@@ -136,7 +136,9 @@ func (e *Engine) needsSnapshot(s space, size int64) bool {
 	case !due || raftstore.IsLoading(e.cfg.Machine):
 		return false
 	case s.state >= negligibleSnapshot && !s.reclaimed && grown < 4*s.state:
-		return false // until etcd compacts, frequent snapshots would take up much of its history
+		// Wait for etcd to compact its history. Until then, replaced snapshots still occupy space, so frequent
+		// snapshots would take up much of the history.
+		return false
 	}
 	// The new entries count twice, because they may also enlarge the snapshot.
 	lowDisk := e.cfg.Embedded != nil && size+2*e.grown.Bytes > e.free.Load()/2

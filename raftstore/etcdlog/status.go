@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	// statsEvery is the longest interval between two measurements. Heavy writing triggers more.
+	// statsEvery is the longest interval between two measurements. Heavy write traffic triggers additional
+	// measurements.
 	statsEvery = 5 * time.Second
 
 	// sizeDelay is how long a write may take to appear in the size that etcd reports. etcd commits to its
 	// database every 100 ms.
 	sizeDelay = 120 * time.Millisecond
 
-	// maxStatusFailures is the number of consecutive failed status requests after which etcd's usage is
-	// treated as unknown, provided that reads still work. Snapshots wait for a measurement, so without this
-	// limit they would stop.
+	// maxStatusFailures limits consecutive failed status requests. If that many fail while reads still succeed,
+	// etcd's usage is treated as unknown. Without this limit, snapshots would wait forever for a measurement.
 	maxStatusFailures = 3
 )
 
@@ -158,7 +158,7 @@ func (e *Engine) reclaim(ctx context.Context, m *measurement, log logState) {
 		e.compact(ctx, log.truncatedAt) // retry, because the compaction after the truncation failed
 	}
 	if log.revision == m.revision && m.space.inUse > m.space.percent(earlySnapshotPercent) {
-		// etcd counts freed pages as used until it writes again, so rewrite a key without changing it.
+		// etcd counts freed pages as used until its next write. Force a write by storing a key's current value again.
 		tail := number(log.tail)
 		_, _ = e.kv.Txn(ctx).If(clientv3.Compare(clientv3.Value(keyTail), "=", tail)).Then(clientv3.OpPut(keyTail, tail)).Commit()
 	}

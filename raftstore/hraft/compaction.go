@@ -16,15 +16,16 @@ import (
 // package documentation.
 
 const (
-	// sizeChecks is the number of times that a postponed snapshot is reconsidered while the log grows by
-	// Config.SnapshotBytes.
+	// sizeChecks sets how often a postponed snapshot is reconsidered: each time the log grows by
+	// Config.SnapshotBytes/sizeChecks.
 	sizeChecks = 16
 
-	// catchUpFactor multiplies the log's size limit while a follower catches up. There must be a limit,
-	// because the follower might be permanently slower than the leader.
+	// catchUpFactor is the factor by which the log may exceed its usual size limit while a follower catches up. The
+	// log must not grow without bound, because the follower might be permanently slower than the leader.
 	catchUpFactor = 4
 
-	// spareBytes is the disk space that must remain free, for new log segments, when a snapshot is postponed.
+	// spareBytes is the disk space reserved for new log segments. A snapshot is postponed only if this much space
+	// would remain free.
 	spareBytes = 256 << 20
 )
 
@@ -124,8 +125,8 @@ func (e *Engine) limitTrailing(log raft.LogStore) {
 	e.timeouts.setTrailingLogs(max(1, count)) // fast failover needs the last entry; see countConsents
 }
 
-// An installTracker records whether any follower is installing a snapshot or fetching the entries
-// after it. If the leader compacted its log meanwhile, the follower would have to start over.
+// An installTracker records whether any follower is installing a snapshot or fetching the entries after it. If the
+// leader compacted its log during either step, the follower would have to start over.
 type installTracker struct {
 	mu      sync.Mutex
 	sending int       // snapshots in transit

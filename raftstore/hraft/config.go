@@ -166,7 +166,7 @@ func (c *Config) trailingBytes() int64 {
 	return min(c.TrailingBytes, c.MaxSnapshotBytes()/2)
 }
 
-// rpcTimeout returns the timeout for RPCs on Stream, which must not expire before an election does.
+// rpcTimeout returns the timeout for RPCs on Stream. An RPC must not time out before an election does.
 func (c Config) rpcTimeout() time.Duration { return max(rpcTimeout, 2*c.ElectionTimeout) }
 
 // maxAppendEntries limits the number of entries that raft puts into one request to a follower. Each

@@ -26,7 +26,8 @@ var _ raftstore.Confirmer = (*Engine)(nil)
 // suspended. When the process resumes, it can still receive responses from before the takeover.
 func (e *Engine) Confirm(ctx context.Context, term uint64) error {
 	members := servers(e.raft)
-	if !leadsIn(e.raft, term) { // checked after reading the members, so that they belong to this term
+	// Check the term after reading the members, to be sure that they are the members of this term.
+	if !leadsIn(e.raft, term) {
 		return raftstore.ErrNotLeader
 	}
 	var others []raft.Server

@@ -45,8 +45,8 @@ func newerFormat(subject string, version, known byte) error {
 	return fmt.Errorf("%s in format version %d, but this coordd supports version %d: %w", subject, version, known, raftstore.ErrNewerFormat)
 }
 
-// checkMagic returns an error if a file's header has a newer format version than the magic argument, which is the
-// magic string that this build writes. The last character of a magic string is the version.
+// checkMagic returns an error if a file's header has a newer format version than this build writes. The magic
+// argument is this build's magic string. The last character of a magic string is the version.
 func checkMagic(head []byte, magic, subject string) error {
 	last := len(magic) - 1
 	if len(head) > last && string(head[:last]) == magic[:last] && head[last] > magic[last] && head[last] <= '9' {

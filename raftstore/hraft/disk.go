@@ -118,9 +118,10 @@ func (d *Disk) openLog(dir, walDir string, snapshots snapshotFileStore, logger *
 	createFailure, preallocated := newFailure(), new(atomic.Int64)
 	known := d.endMark.last.index
 	if known <= snapshot.index {
-		known = 0 // require no entry, because the snapshot may have replaced the log
+		known = 0 // the log may be empty, because the snapshot may have replaced it
 	}
-	var db metadb.BoltMetaDB // kept here because wal.Open leaves the database open and locked after an error
+	// Keep a reference to the database in order to close it. After an error, wal.Open leaves it open and locked.
+	var db metadb.BoltMetaDB
 	err = wrapLogDamage(recoverDamage(func() (err error) {
 		d.wal, err = wal.Open(walDir,
 			wal.WithMetaStore(&db),

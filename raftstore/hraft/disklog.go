@@ -34,7 +34,8 @@ type diskLog struct {
 func (d *diskLog) GetLog(index uint64, l *raft.Log) error {
 	read := func() error { return d.WAL.GetLog(index, l) }
 	err := recoverDamage(read)
-	if errors.Is(err, fs.ErrClosed) { // a truncation has closed the segment; the next read sees the shortened log
+	// If a truncation has closed the segment, retry. The second read sees the truncated log.
+	if errors.Is(err, fs.ErrClosed) {
 		err = recoverDamage(read)
 	}
 	return wrapLogDamage(err)

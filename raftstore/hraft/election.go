@@ -59,10 +59,11 @@ type grantedVote struct {
 	candidate string
 }
 
-// protectElection denies pre-votes to rival candidates by modifying raft's response. Without it, raft would let
-// rivals interrupt a slow election. It acts only while this node is backing off. If this node has voted for another
-// node in the current term, every other node is a rival. Otherwise, there are rivals only if this node is itself a
-// candidate.
+// protectElection denies pre-votes to rival candidates by modifying raft's response, because raft would otherwise let
+// rivals interrupt a slow election. The protection applies only while this node is backing off.
+//
+// If this node has voted for another node in the current term, all candidates except that node are rivals. Otherwise,
+// other candidates are rivals only if this node is itself a candidate.
 func (t *checkedTransport) protectElection(request, response any) {
 	switch c := request.(type) {
 	case *raft.RequestVoteRequest:
@@ -101,8 +102,8 @@ func skipDeadConns(send func() error) error {
 // obeys it in any state. A delayed request could therefore depose the next leader, or elect a node that has been
 // removed (fault 23).
 func (t *checkedTransport) mayCampaign(c *raft.TimeoutNowRequest) bool {
-	// An election that TimeoutNow starts has no pre-vote, so clear the log position that the last pre-vote recorded
-	// (see RequestVote). If an ordinary election starts after the check below, its pre-vote records a new position.
+	// An election started by TimeoutNow skips the pre-vote, so clear the log position from the previous pre-vote (see
+	// RequestVote). If an ordinary election starts after the check below, its pre-vote records a new position.
 	recorded := t.preVoted.Swap(nil)
 	_, leader := t.state.raft.LeaderWithID()
 	if t.state.raft.State() == raft.Follower && leader != "" && string(leader) == string(c.ID) && t.state.isVoter(t.state.self) {
@@ -112,11 +113,12 @@ func (t *checkedTransport) mayCampaign(c *raft.TimeoutNowRequest) bool {
 	return false
 }
 
-// asVoter returns the candidate id to pass to raft. raft rejects a candidate that is not a voter in this node's
-// configuration, even though that configuration may be outdated and the candidate may be the only node that can win
-// (fault 21). asVoter therefore substitutes a known voter's id, which raft uses for nothing else. raft still rejects
-// the candidate if this node knows a leader, or if the candidate's log lacks entries. The latter applies to a node
-// that missed its own removal.
+// asVoter returns the candidate id to pass to raft. If the candidate is not a voter in this node's configuration,
+// raft rejects it. However, that configuration may be outdated, and the candidate may be the only node that can win
+// (fault 21). asVoter therefore substitutes the id of a known voter. raft uses the id only for this check.
+//
+// raft still rejects the candidate if this node knows a leader, or if the candidate's log lacks entries. A removed
+// node that never learned of its removal is rejected for the second reason.
 func (s raftState) asVoter(candidate []byte) []byte {
 	if all := voters(s.raft); len(all) > 0 && !s.isVoter(raft.ServerID(candidate)) {
 		return []byte(all[0].ID)

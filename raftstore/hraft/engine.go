@@ -20,8 +20,8 @@ const (
 	// enqueueTimeout is how long to wait for raft's main loop to accept an entry.
 	enqueueTimeout = time.Second
 
-	// closeGrace is how long Close waits for in-flight entries. A leader that cannot reach a majority
-	// steps down within its lease, which completes their futures.
+	// closeGrace is how long Close waits for in-flight entries. If the leader cannot reach a majority, it steps down
+	// within its lease timeout, and raft then completes the entries' futures.
 	closeGrace = 2 * time.Second
 )
 
@@ -53,8 +53,9 @@ type Engine struct {
 	roomUsed     chan struct{}         // the disk may be full
 	connClosed   chan struct{}         // another node has closed a connection; its process may have exited
 
-	dead    atomic.Pointer[deadLeader] // the most recently detected dead leader, or nil
-	isAhead chan struct{}              // a node that asked for consent to replace the dead leader lacks entries that this node has
+	dead atomic.Pointer[deadLeader] // the most recently detected dead leader, or nil
+	// The isAhead channel is signaled when this node has entries that a would-be candidate lacks; see consents.
+	isAhead chan struct{}
 
 	snapshotSize atomic.Int64  // size of the latest snapshot, as last read by needsSnapshot
 	wasLoading   bool          // the Machine was loading after the previous entry; only checkLogSize uses it
@@ -69,7 +70,9 @@ type Engine struct {
 	closeStarted chan struct{} // closed by Close
 	raftEnded    chan struct{} // closed by Close once raft's goroutines have exited
 
-	shutdownFields sync.Map // caches the field index for each future type, because the lookup takes microseconds; see result
+	// shutdownFields caches the index of the ShutdownCh field for each future type, because looking it up takes
+	// microseconds. See Engine.result.
+	shutdownFields sync.Map
 
 	calls     gate // admits calls to raft; closed by drain
 	proposals gate // admits entries and configuration changes; closed during a leadership transfer
@@ -143,7 +146,7 @@ func (e *Engine) start() (err error) {
 		return err
 	}
 	e.fsm.log, e.fsm.onPersisted = log, func() { e.limitTrailing(cached) }
-	unreadable := newFailure() // raft does not report why it cannot restore a snapshot at startup
+	unreadable := newFailure() // captures why a snapshot cannot be restored at startup, which raft does not report
 	e.fsm.onUnreadable = unreadable.report
 	snapshots := positionedStore{e.cfg.SnapshotStore, func(err error) {
 		unreadable.report(err)
@@ -270,7 +273,7 @@ func (e *Engine) await(ctx context.Context, call func() raft.Future) error {
 	var err error
 	answered := make(chan struct{})
 	future := call()
-	go func() { // Close waits for it
+	go func() { // Close waits for this goroutine
 		defer e.calls.leave()
 		err = e.result(future)
 		close(answered)

@@ -24,27 +24,27 @@ import (
 
 const (
 	// probeTimeout is the timeout for one attempt to connect to a leader that may have exited. A follower keeps
-	// retrying for maxProbeTime, because a process can be slow to exit when the CPUs are busy. A live leader that has
-	// too many connections makes the attempts fail in the same way as an exiting one. To limit the load on such a
-	// leader, the backoff grows from minProbePause to maxProbePause.
+	// retrying for maxProbeTime, because a process can be slow to exit when the CPUs are busy. The attempts fail in
+	// the same way if the leader is alive but has too many connections. To limit the load on such a leader, the
+	// backoff grows from minProbePause to maxProbePause.
 	probeTimeout  = 100 * time.Millisecond
 	maxProbeTime  = 200 * time.Millisecond
 	minProbePause = time.Millisecond
 	maxProbePause = 8 * time.Millisecond
 
-	// campaignStagger is the delay that a voter adds before campaigning for each voter that has a lower id. The
-	// different delays ensure that only one voter starts an election.
+	// campaignStagger spaces out the voters' campaigns, so that only one of them starts an election. Before it
+	// campaigns, a voter waits campaignStagger multiplied by the number of remaining voters with lower ids.
 	campaignStagger = 15 * time.Millisecond
 
-	// askInterval is the time between consent requests. They are repeated because the other voters may notice the
-	// leader's exit later.
+	// askInterval is the time between consent requests. A node repeats its requests because the other voters may not
+	// have noticed the leader's exit yet.
 	askInterval = 3 * time.Millisecond
 
 	// maxCampaignDelay is how long a node tries to get the consent of a majority.
 	maxCampaignDelay = 100 * time.Millisecond
 
-	// maxAlarmAge is how long a node keeps assuming that the leader's process has exited after detecting the exit.
-	// The assumption must expire, so that a false alarm cannot later help to depose a healthy leader.
+	// maxAlarmAge is how long a node trusts its own finding that the leader's process has exited. The finding must
+	// expire, so that a false alarm cannot later help to depose a healthy leader.
 	maxAlarmAge = 300 * time.Millisecond
 )
 
@@ -85,9 +85,9 @@ func (e *Engine) findDeadLeader(ctx context.Context) (dead deadLeader, ok bool) 
 	return dead, true
 }
 
-// refusesConnections reports whether no process is listening at the address. While a process is exiting, the
-// operating system may still accept connections for it and then reset them. Only a successful dial therefore
-// proves that the process is alive.
+// refusesConnections reports whether connections to the address are refused, meaning that no process is listening
+// there. A successful dial shows that the process is alive. Any other error is inconclusive, so the dial is retried:
+// while a process is exiting, the operating system may still accept its connections and then reset them.
 func (e *Engine) refusesConnections(ctx context.Context, address raft.ServerAddress) bool {
 	began := time.Now()
 	for pause := minProbePause; time.Since(began) < maxProbeTime; pause = min(2*pause, maxProbePause) {
@@ -149,12 +149,12 @@ func (e *Engine) campaignAgainst(ctx context.Context, dead deadLeader) {
 	}
 }
 
-// countConsents asks the other voters for consent, and returns how many give it. A voter consents if it knows
-// that the leader's process has exited and has no entries that this node lacks.
+// countConsents asks the other voters for consent, and returns how many give it. A voter consents if it knows that
+// the leader's process has exited, and if this node has every entry in the voter's log.
 func (e *Engine) countConsents(dead deadLeader, others []raft.Server) (n int) {
 	var last raft.Log
 	if e.log.GetLog(e.raft.LastIndex(), &last) != nil {
-		return 0 // the log ends with a snapshot, so this node has been idle or behind
+		return 0 // the last entry is only in a snapshot, so this node has been idle or behind
 	}
 	answers := make(chan bool, len(others))
 	for _, s := range others {
@@ -191,7 +191,7 @@ func (e *Engine) consents(c *raft.RequestPreVoteRequest) bool {
 	}
 	index, term := e.raft.LastIndex(), c.LastLogTerm
 	var last raft.Log
-	if e.log.GetLog(index, &last) == nil { // otherwise the log ends with a snapshot
+	if e.log.GetLog(index, &last) == nil { // this fails if the last entry is only in a snapshot
 		term = last.Term
 	}
 	if term > c.LastLogTerm || term == c.LastLogTerm && index > c.LastLogIndex {

@@ -142,9 +142,9 @@ func checkLog(dir string) error {
 
 const segmentVersion = 0 // version of raft-wal's segment files, stored in their eighth byte
 
-// checkSegment checks the format of a segment and of its entries that are still in the log. It reports
-// a newer entry format only if the write that contains the entry matches raft-wal's checksum. Version
-// bytes have no checksum of their own, and a flipped bit must not be mistaken for a newer version.
+// checkSegment checks the format of a segment, and of those entries in it that are still part of the log. An entry's
+// version byte has no checksum of its own, so a flipped bit could look like a newer version. A newer entry format is
+// therefore reported only if raft-wal's checksum is valid for the write that contains the entry.
 func checkSegment(path string, s types.SegmentInfo) error {
 	file, err := os.Open(path)
 	if err != nil {

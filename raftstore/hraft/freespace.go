@@ -13,8 +13,8 @@ const (
 	// install a small snapshot to replace the log.
 	logReserve = 16 << 20
 
-	// tailReserve is the part of a preallocated segment that is reserved for its index, and for the entries
-	// that a leader writes while it transfers leadership.
+	// tailReserve is the space reserved at the end of a preallocated segment. It is for the segment's index, and for
+	// the entries that a leader writes while it transfers leadership.
 	tailReserve = 4 << 20
 )
 

@@ -176,9 +176,9 @@ var errSuperseded = errors.New("superseded by a newer snapshot from the leader")
 
 // A machineSnapshot writes a snapshot of the Machine to raft's snapshot store.
 //
-// raft treats the most recently finished snapshot as the newest, even if it has installed a later one
-// in the meantime (fault 18). To prevent this, a snapshot fails if Restore was called while it was
-// being written. Otherwise, it blocks Restore until raft has released it.
+// raft treats the most recently finished snapshot as the newest, even if it installed a later one from the leader
+// while the local one was being written (fault 18). To prevent this, Persist fails if Restore has been called since
+// the snapshot began. If Persist succeeds, Restore blocks until raft releases the snapshot.
 type machineSnapshot struct {
 	fsm      *fsm
 	state    raftstore.Snapshot

@@ -16,7 +16,7 @@ import (
 // This file keeps a node running while its disk is full. See "Full disks" in the package documentation.
 
 const (
-	// After rejecting a snapshot, a follower keeps the leader from resending it for at least minResendDelay. The
+	// After a follower rejects a snapshot, it makes the leader wait at least minResendDelay before resending it. The
 	// delay is longer for large snapshots, so that the wasted traffic stays below resendRate bytes per second.
 	minResendDelay = time.Minute
 	resendRate     = 1 << 20
@@ -67,7 +67,8 @@ func (g *spaceGate) admitEntries(a *raft.AppendEntriesRequest, r *raft.Raft) err
 	case a.Term < r.CurrentTerm():
 		return nil // raft rejects a request from an old term without writing
 	case a.PrevLogEntry > last && len(a.Entries) == 0 && time.Now().Before(g.resendAt):
-		// The leader repeats this probe until it gets a response, and only then sends the snapshot again.
+		// Rejecting this probe delays the next snapshot. The leader repeats the probe until it gets a response, and
+		// only then resends the snapshot.
 		return g.admit(g.snapshots, g.snapshotSize, "the leader's snapshot")
 	case a.PrevLogEntry > last || len(a.Entries) == 0:
 		return nil // raft writes nothing, and its response tells the leader whether to send a snapshot

@@ -15,8 +15,8 @@ import (
 // levelTrace corresponds to hclog's Trace level, which slog lacks.
 const levelTrace = slog.LevelDebug - 4
 
-// An hcLog is an hclog.Logger that writes to a slog.Logger. It supports the only hclog features that
-// raft and raft-wal use: levels, key-value pairs and names.
+// An hcLog is an hclog.Logger that writes to a slog.Logger. It supports only the hclog features that raft and
+// raft-wal use: levels, key-value pairs and names.
 type hcLog struct {
 	logger *slog.Logger
 	name   string

@@ -12,13 +12,13 @@ import (
 // cluster's messages.
 
 const (
-	// maxIdleHold is the longest time for which an idle leader suppresses its commit index. It must be
-	// well below maxLeaderSilence.
+	// maxIdleHold is the longest time that an idle leader goes without sending its commit index. It must be well
+	// below maxLeaderSilence.
 	maxIdleHold = time.Second
 
-	// settleTime is how long heartbeats must succeed on time before any request is suppressed. A
-	// follower that was restarted or suspended needs two requests after staleMessageWindow; see
-	// catchUpTracker.
+	// settleTime is how long heartbeats must succeed without delay before any request is suppressed. The wait lets a
+	// follower catch up after a restart or suspension. Its catchUpTracker ignores requests for staleMessageWindow,
+	// and then needs two more requests.
 	settleTime = time.Second
 )
 
@@ -26,7 +26,7 @@ const (
 type idleTracker struct {
 	mu        sync.Mutex
 	committed uint64      // the commit index that the follower has acknowledged
-	settled   time.Time   // suppression may begin at this time, settleTime after the last failure or late heartbeat
+	settled   time.Time   // when suppression may begin: settleTime after the last failure or late heartbeat
 	deadline  time.Time   // when the next heartbeat response is due
 	overdue   *time.Timer // fires at deadline
 }
@@ -65,13 +65,12 @@ func (i *idleTracker) knows(index uint64) (overdue <-chan time.Time, ok bool) {
 	return i.overdue.C, true
 }
 
-// holdIfIdle blocks while the follower knows that the whole log is committed, which also stops raft's
-// timer from waking the process. It reports whether the request has become obsolete.
+// holdIfIdle delays an empty request while the follower already knows that the whole log is committed. Blocking here
+// also stops raft's timer from waking the process. holdIfIdle reports whether the request has become obsolete.
 //
-// An obsolete request must not be sent, because the next entry would wait for its round trip.
-// Reporting success instead commits nothing, because the request has no entries. It does renew the
-// leader lease, but only if a heartbeat has already renewed the lease within the last third of
-// Config.HeartbeatTimeout.
+// The caller must not send an obsolete request, because its round trip would delay the next entry. The caller reports
+// success to raft instead. That commits nothing, because the request has no entries. It does renew the leader lease,
+// but it happens only if a real heartbeat succeeded within the last Config.HeartbeatTimeout/3.
 func (t *checkedTransport) holdIfIdle(id raft.ServerID, a *raft.AppendEntriesRequest) (obsolete bool) {
 	if len(a.Entries) > 0 {
 		return false

@@ -50,11 +50,12 @@ func (l *leaseTracker) follower(id raft.ServerID, term uint64) *followerLease {
 	return f
 }
 
-// renewLease handles a heartbeat from raft. raft's lease cannot be reconfigured, but every heartbeat that
-// returns without an error renews it. While the timeouts are extended, renewLease therefore sends heartbeats
-// in the background, one at a time, and returns nil if the follower has responded within the extended lease.
+// renewLease handles a heartbeat from raft, and extends the leader lease when needed. raft's lease timeout cannot be
+// changed at run time, but raft renews the lease whenever a heartbeat returns without an error. While the timeouts
+// are extended, renewLease therefore sends heartbeats in the background, one at a time. It returns nil immediately if
+// the follower has responded within the extended lease timeout.
 //
-// Returning nil in this way only keeps the leader from stepping down. It is safe because r.Success stays false,
+// The only effect of this nil result is that the leader does not step down. It is safe because r.Success stays false,
 // heartbeats never commit entries, and Confirm bypasses renewLease by calling sendHeartbeat directly.
 func (t *checkedTransport) renewLease(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	extension := t.timeouts.leaseExtension()

@@ -82,9 +82,9 @@ func bootstrap(cfg Config, log raft.LogStore) error {
 	return finishBootstrap(cfg, log, first)
 }
 
-// finishBootstrap writes the initial configuration if the process was killed between the two writes of
-// a bootstrap. The stores then contain only a term, and a single-node cluster would otherwise never get
-// a configuration.
+// finishBootstrap writes the initial configuration if the process was killed between the two writes of a bootstrap.
+// In that case, the stores contain only a term. Without this step, a single-node cluster would never get a
+// configuration.
 func finishBootstrap(cfg Config, log raft.LogStore, first raft.Configuration) error {
 	last, err := log.LastIndex()
 	if err != nil {

@@ -73,8 +73,9 @@ func (s raftState) corrected(c *raft.AppendEntriesRequest) *raft.AppendEntriesRe
 	// A request proves that the two logs agree only up to the request's last entry. raft would commit up to the end
 	// of this node's log, which may contain entries from a deposed leader (fault 16).
 	r.LeaderCommitIndex = min(c.LeaderCommitIndex, c.PrevLogEntry+uint64(len(c.Entries)))
-	// Entries that this node has applied need no comparison. raft would look for them in the log, and reject the
-	// request if they are only in a snapshot. The leader would then resend its snapshot forever (fault 3).
+	// Remove the entries that this node has already applied, because they need no comparison. Otherwise, raft would
+	// look for them in the log, and reject the request if they are only in a snapshot. The leader would then resend
+	// its snapshot forever (fault 3).
 	if applied := s.raft.AppliedIndex(); c.PrevLogEntry <= applied {
 		r.PrevLogEntry, r.PrevLogTerm = 0, 0
 		r.Entries = c.Entries[min(applied-c.PrevLogEntry, uint64(len(c.Entries))):]
@@ -82,8 +83,8 @@ func (s raftState) corrected(c *raft.AppendEntriesRequest) *raft.AppendEntriesRe
 	return &r
 }
 
-// leadsIn reports whether this node is the leader in the given term, which raft must already have reached.
-// See readState for why the order of the reads matters.
+// leadsIn reports whether this node is the leader in the given term. The term must not be later than raft's current
+// term. See readState for why the order of the reads matters.
 func leadsIn(r *raft.Raft, term uint64) bool {
 	return r.State() == raft.Leader && r.CurrentTerm() == term
 }

@@ -19,8 +19,8 @@ const (
 	minResendPause = time.Millisecond
 	maxResendPause = 100 * time.Millisecond
 
-	// These limits bound the size of a request to a follower that is far behind. The last entry may
-	// exceed catchUpBytes.
+	// These constants limit the size of a request to a follower that is far behind. A request may exceed catchUpBytes
+	// by at most one entry.
 	catchUpEntries = 4 << 10
 	catchUpBytes   = 1 << 20
 )
@@ -44,7 +44,8 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 		*r = raft.AppendEntriesResponse{Term: a.Term, Success: true}
 		return nil
 	}
-	committedInTerm := a.PrevLogTerm == a.Term && a.PrevLogEntry <= a.LeaderCommitIndex // a shortcut that avoids reading the configuration
+	// If the request shows that an entry from this term is committed, there is no need to read the configuration.
+	committedInTerm := a.PrevLogTerm == a.Term && a.PrevLogEntry <= a.LeaderCommitIndex
 	if !committedInTerm && !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {
 		return errDeposed
 	}
@@ -102,12 +103,11 @@ func (t *checkedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddre
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// send checks that this node is still the leader in the request's term, and then sends the request
-// without retrying.
+// send checks that this node is still the leader in the request's term, and then sends the request without retrying.
 //
-// The check is needed because raft keeps reading the log after the node is deposed. If the new leader
-// overwrites the log meanwhile, the request could contain entries from both leaders (fault 19). A
-// current leader is not affected, because it never overwrites its own log.
+// The check is needed because raft keeps reading the log after the node is deposed. If the new leader overwrites the
+// log while raft builds a request, the request could contain entries from both leaders (fault 19). A current leader
+// is not affected, because it never overwrites its own log.
 func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	*r = raft.AppendEntriesResponse{}
 	if !leadsIn(t.state.raft, a.Term) {
@@ -124,9 +124,9 @@ func (t *checkedTransport) send(to raft.Server, a *raft.AppendEntriesRequest, r 
 	return err
 }
 
-// sendInParts is like the send method, but loads the data that lazyLog has omitted, and sends about catchUpBytes at a
-// time. If a later part fails after the first has succeeded, it truncates a.Entries to the entries that the follower
-// has stored, and reports success.
+// sendInParts is like the send method, but loads the data that lazyLog has omitted, and splits the request into parts
+// of about catchUpBytes. If the first part succeeds and a later one fails, sendInParts still reports success, but
+// truncates a.Entries to the entries that the follower has stored.
 func (t *checkedTransport) sendInParts(to raft.Server, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	part := *a
 	if err := t.sendPart(to, &part, r); err != nil || !r.Success {
@@ -211,7 +211,9 @@ func (t *checkedTransport) awaitLog(ctx context.Context, to raft.Server, a *raft
 // lack the entry.
 func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesRequest) bool {
 	for _, l := range slices.Backward(a.Entries) {
-		if l.Type == raft.LogConfiguration && l.Term == a.Term { // ignore older terms: a node that an earlier leader removed receives no entries
+		// Ignore configurations from older terms. If an earlier leader had removed the follower, this leader would
+		// not be sending it entries.
+		if l.Type == raft.LogConfiguration && l.Term == a.Term {
 			isMember := slices.ContainsFunc(raft.DecodeConfiguration(l.Data).Servers, func(s raft.Server) bool { return s.ID == id })
 			return isMember || t.repeat(a.Term, func() bool { return t.state.raft.CommitIndex() >= l.Index })
 		}

@@ -31,7 +31,7 @@ import (
 //     fail.
 //
 // repairTail therefore repairs the file before raft-wal reads it. It repeats the last write, omitting
-// the index that marks the file as full, and zeroes everything after it. This restores raft-wal's
+// the index that marks the file as full, and zeroes the rest of the file. This restores raft-wal's
 // assumption that at most one write is unsynced.
 //
 // A segment file consists of a header followed by frames. Each frame's size is a multiple of 8 bytes. A
@@ -50,9 +50,9 @@ type segmentWrite struct {
 	crc                 uint32
 }
 
-// repairTail prepares a segment file for further writes, and returns the offset for the next write. The base argument
-// is the index of the file's first entry. The known argument is the index of an entry that the log must contain. If
-// the file ends before that entry, the file is corrupt, and repairTail leaves it unchanged for investigation.
+// repairTail prepares a segment file for further writes, and returns the offset for the next write. It takes two log
+// indexes: base, the file's first entry, and known, an entry that the log must contain. If the file ends before the
+// known entry, it is corrupt, and repairTail leaves it unchanged for investigation.
 func repairTail(file *os.File, base, known uint64) (end int64, err error) {
 	last, err := lastWrite(file)
 	if err != nil || known >= base+last.entries {
@@ -82,7 +82,8 @@ func repairTail(file *os.File, base, known uint64) (end int64, err error) {
 // lastWrite finds the last complete write.
 func lastWrite(file *os.File) (segmentWrite, error) {
 	before, last, after, err := lastTwoWrites(file)
-	if err != nil || last.entries == 0 || after { // if entries follow the write, it was synced before they were written
+	// If entries follow the last write, that write is complete, because it was synced before the next one began.
+	if err != nil || last.entries == 0 || after {
 		return last, err
 	}
 	b := make([]byte, last.commit-last.from)

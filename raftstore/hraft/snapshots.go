@@ -74,10 +74,10 @@ func newestPosition(snapshots raft.SnapshotStore) (position, error) {
 	return position{metas[0].Index, metas[0].Term}, nil
 }
 
-// deleteStaleLog deletes a log that is inconsistent with the newest snapshot. Such a log remains if the
-// process exited after installing a leader's snapshot, but before raft deleted the old log. If the log
-// ends before the snapshot, raft cannot append to it. If it is longer, its entry at the snapshot's
-// index has a different term, and raft would send that stale entry to other nodes.
+// deleteStaleLog deletes a log that is inconsistent with the newest snapshot. Such a log remains if the process
+// exited after installing a leader's snapshot, but before raft deleted the old log. If the stale log ends before the
+// snapshot, raft cannot append to it. If the stale log reaches the snapshot's index, its entry at that index has the
+// wrong term, and raft would send that entry to other nodes.
 func deleteStaleLog(log raft.LogStore, snapshots raft.SnapshotStore) error {
 	at, err := newestPosition(snapshots)
 	if err != nil {
@@ -166,8 +166,8 @@ func (s snapshotFileStore) Create(version raft.SnapshotVersion, index, term uint
 			return nil, fmt.Errorf("create snapshot: %w", err)
 		}
 	}
-	// raft syncs the two files and the parent directory, but not the directory that contains the files.
-	// That directory must be synced too, because raft then deletes the log up to the snapshot.
+	// raft syncs the snapshot's two files and the store's directory, but not the snapshot's own directory. Sync that
+	// directory here, because raft deletes the log up to the snapshot once the snapshot is complete.
 	if err := durable.SyncDir(dir); err != nil {
 		_ = sink.Cancel()
 		return nil, fmt.Errorf("create snapshot: %w", err)

@@ -10,9 +10,9 @@ import (
 
 var errStalled = errors.New("the disk has not responded")
 
-// stallSteps is the number of consecutive timers that must expire before a write counts as stalled. If
-// the process is suspended, by SIGSTOP or a virtual machine migration, only one timer expires, no matter
-// how long the suspension lasts.
+// stallSteps is the number of consecutive timers that must expire before a write counts as stalled. Using several
+// timers keeps a suspended process from being mistaken for a stalled disk. A suspension, such as SIGSTOP or a virtual
+// machine migration, expires only one timer, no matter how long it lasts.
 const stallSteps = 4
 
 // A stallTimer reports a failure if a write takes too long. raft keeps sending heartbeats while a write
@@ -82,8 +82,9 @@ func (w *writeTimes) typical() time.Duration {
 	return sorted[1]
 }
 
-// extend returns the stall limit for the next write. Most writes sync once, but starting a segment or
-// truncating the log takes several syncs, which must not count as a stall on a consistently slow disk.
+// extend returns the stall limit for the next write, raised if recent writes were slow. Most writes sync once, but
+// starting a segment or truncating the log takes several syncs. On a consistently slow disk, such a write must not
+// count as a stall.
 func (w *writeTimes) extend(limit time.Duration) time.Duration {
 	return min(max(limit, (10*w.typical()).Round(time.Millisecond)), 3*limit)
 }

@@ -18,9 +18,8 @@ const (
 	// Even an idle leader sends several messages per second.
 	maxLeaderSilence = 2 * time.Second
 
-	// staleMessageWindow is how long catchUpTracker ignores messages after a silence longer than
-	// maxLeaderSilence. They may have been sitting in a connection's buffer, so their commit index may be
-	// long out of date.
+	// staleMessageWindow is how long catchUpTracker ignores messages after a silence longer than maxLeaderSilence.
+	// Those messages may have been waiting in a connection's buffer, so their commit index may be far out of date.
 	staleMessageWindow = 300 * time.Millisecond
 )
 
@@ -28,8 +27,8 @@ const (
 func (e *Engine) State() (raftstore.State, <-chan struct{}) {
 	state, changed := e.state.Get()
 	if !state.Leader && e.catchUp.mayBeBehind() {
-		// Clear CaughtUp here instead of relying on the leader's next message to do so. That message might arrive, or
-		// its effect might be published, only after this call.
+		// Clear CaughtUp here, because it may be stale. The leader's next message also clears it, but that message
+		// might not have arrived yet, or its effect might not have been published.
 		state.CaughtUp = false
 	}
 	return state, changed
@@ -76,8 +75,8 @@ func snapshotTime(id string) time.Time {
 	return time.UnixMilli(millis)
 }
 
-// isLeadershipChange selects the observations after which updateState must read raft's state again. Their
-// content does not matter, because raft drops an observation if the channel is full.
+// isLeadershipChange selects the observations after which updateState must read raft's state again. updateState uses
+// an observation only as a wakeup and ignores its content, because raft drops observations when the channel is full.
 func isLeadershipChange(o *raft.Observation) bool {
 	switch o.Data.(type) {
 	case raft.RaftState, raft.LeaderObservation:
@@ -141,7 +140,8 @@ func (e *Engine) readState() raftstore.State {
 
 // onAppendEntries is called for each AppendEntries request, before raft receives it.
 func (e *Engine) onAppendEntries(a *raft.AppendEntriesRequest) {
-	if a.LeaderCommitIndex > e.committed.Load() { // requests are handled one at a time, and Stats need not be exact
+	// A separate Load and Store suffice, because requests are handled one at a time and Stats need not be exact.
+	if a.LeaderCommitIndex > e.committed.Load() {
 		e.committed.Store(a.LeaderCommitIndex)
 	}
 	e.timeouts.observeLeader(a)
@@ -175,10 +175,10 @@ func signal(c chan<- struct{}) {
 }
 
 // A catchUpTracker decides whether this node has applied everything that was committed before the node
-// started. A leader has done so once it has applied an entry from its own term, such as raftstore.Log's
+// started. A leader is caught up once it has applied an entry from its own term, such as raftstore.Log's
 // barrier. A follower must have applied both of the following:
 //
-//   - An entry from the leader's term, because it follows all entries from earlier terms.
+//   - An entry from the leader's term, because such an entry comes after all entries from earlier terms.
 //   - All entries up to the commit index in the leader's second message to this node. The leader may
 //     have prepared the first message before this node started, but it prepares the second only after
 //     receiving the response to the first.
@@ -242,7 +242,7 @@ func (c *catchUpTracker) update(state raftstore.State, applied position) bool {
 	defer c.mu.Unlock()
 	switch {
 	case c.caughtUp:
-	case state.Leader: // a leader is not caught up if it has heard from a newer leader that raft has not noticed yet
+	case state.Leader: // not caught up if the tracker has seen a newer term than raft has
 		c.caughtUp = applied.term == state.Term && c.term <= state.Term
 	case c.messages == 2:
 		c.caughtUp = applied.term >= c.term && applied.index >= c.commitIndex

@@ -93,8 +93,8 @@ type storeWriter struct {
 	stallLimit time.Duration // timeout for one write
 	times      *writeTimes
 
-	// tolerate is called each time that a write has been blocked for another stallLimit. If it is nil or
-	// returns false, the write is treated as failed.
+	// While a write is blocked, tolerate is called once every stallLimit. If tolerate is nil or returns false, the
+	// write is treated as failed.
 	tolerate func(stall error) bool
 }
 

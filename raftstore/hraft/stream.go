@@ -107,13 +107,12 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// An acceptedConn closes the connection if the rest of a request does not arrive within rpcTimeout. Without
-// this limit, if a leader is partitioned while sending a snapshot, the follower waits for the TCP timeout,
-// which takes minutes. The follower does not vote during that time, which can prevent the election of a new
-// leader.
+// An acceptedConn closes the connection if a request has begun and the rest of it does not arrive within rpcTimeout.
+// This matters when a leader is partitioned while sending a snapshot. Without the limit, the follower would wait
+// minutes for the TCP timeout. It would not vote during that time, which could prevent the election of a new leader.
 //
-// raft responds to each request before it reads the next one. After a response, every read except the first
-// is therefore for the rest of a request. Only one goroutine uses the connection at a time.
+// raft responds to each request before it reads the next one. The first read after a response therefore waits for a
+// new request, and all further reads continue that request. Only one goroutine uses the connection at a time.
 type acceptedConn struct {
 	net.Conn
 	onClosed  func() // may be nil

@@ -16,8 +16,9 @@ const (
 	// jitterAllowance is added to the leader lease after a delayed round trip.
 	jitterAllowance = 800 * time.Millisecond
 
-	// crowdAllowance replaces jitterAllowance while Config.Crowded returns true. It is short enough that the clients
-	// of an isolated leader can still renew a default session lease on another node in time.
+	// crowdAllowance replaces jitterAllowance while Config.Crowded returns true. It must be short enough that an
+	// isolated leader steps down in time for its clients to renew their sessions on another node, given the default
+	// session lease.
 	crowdAllowance = 2 * time.Second
 
 	// roundTripLifetime is how long a peer's round-trip time remains valid after its last measurement. The cluster
@@ -138,9 +139,9 @@ func (a *adaptiveTimeouts) extension() time.Duration {
 }
 
 // leaseExtension returns the time that is currently added to the leader lease. It is like the extension method, but
-// also allows for jitter. Jitter usually indicates CPU starvation, and an election would only add to the load. With
-// many clients, a sudden burst of calls can outlast the lease, so crowdAllowance always applies while Config.Crowded
-// returns true.
+// also allows for jitter. Jitter usually indicates CPU starvation, in which case an election would only add to the
+// load. While Config.Crowded returns true, crowdAllowance applies even without jitter, because a sudden burst of
+// calls from many clients can outlast the lease.
 func (a *adaptiveTimeouts) leaseExtension() time.Duration {
 	extension, crowded := a.extension(), a.crowded != nil && a.crowded()
 	a.mu.Lock()
@@ -167,7 +168,9 @@ func (a *adaptiveTimeouts) updateLocked() {
 	}
 	role, remaining := a.raft.State(), time.Until(a.backoffEnd)
 	if role == raft.Leader {
-		remaining += a.maxBackoff // a new leader needs the longer lease until it has reached its followers and measured their latency
+		// Keep the backoff for longer. A new leader needs the extended lease until it has reached its followers and
+		// measured their latency.
+		remaining += a.maxBackoff
 	}
 	if _, leader := a.raft.LeaderWithID(); role == raft.Follower && leader != "" || remaining <= 0 {
 		a.backoff, a.backoffEnd = 0, time.Time{}
@@ -179,7 +182,9 @@ func (a *adaptiveTimeouts) updateLocked() {
 		next.heartbeat = a.base.HeartbeatTimeout // on a leader, this value determines the heartbeat interval
 	}
 	if next != a.applied {
-		if role == raft.Candidate { // raft restarts the election timer only when HeartbeatTimeout decreases
+		// raft restarts a candidate's election timer only when HeartbeatTimeout decreases. Force a decrease by
+		// applying slightly larger timeouts first.
+		if role == raft.Candidate {
 			raftTimeouts{next.heartbeat + 1, next.election + 1}.apply(a.raft)
 		}
 		next.apply(a.raft)
@@ -192,9 +197,9 @@ func (a *adaptiveTimeouts) updateLocked() {
 	}
 }
 
-// networkAllowance returns twice the round-trip time to the slowest peer, and how much longer that
-// measurement remains valid. The allowance is rounded down to a multiple of the leader lease, so it
-// rarely changes, and is zero if the configured timeouts are long enough for the network.
+// networkAllowance returns twice the round-trip time to the slowest peer, and the remaining lifetime of that
+// measurement. The allowance is rounded down to a multiple of the leader lease. As a result, it rarely changes, and
+// it is zero if the configured timeouts are long enough for the network.
 func (a *adaptiveTimeouts) networkAllowance() (allowance, lifetime time.Duration) {
 	var slowest time.Duration
 	for id, p := range a.peers {
@@ -246,6 +251,7 @@ func (s timedStable) SetUint64(key []byte, value uint64) error {
 	return s.StableStore.SetUint64(key, value)
 }
 
-// observe postpones the next election, based on the duration of the write that started at the given time. The backoff
-// covers the three writes that can follow in an election: the candidate's vote, and a voter's term and vote.
+// observe postpones the next election by three times the duration of the write that started at the given time. That
+// leaves time for the three writes that can follow in an election: the candidate's vote, a voter's term, and that
+// voter's vote.
 func (s timedStable) observe(began time.Time) { s.timeouts.backOff(3 * time.Since(began)) }

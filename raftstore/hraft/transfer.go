@@ -71,9 +71,9 @@ func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
 	return e.handOver(ctx, term, target)
 }
 
-// longestReachable returns the nodes that have been reachable for the past minute or, if there are none, the
-// one that has been reachable the longest. During a rolling restart, clients might still be reconnecting to
-// the others.
+// longestReachable returns the nodes that have been reachable for the past minute. If there are none, it returns the
+// node that has been reachable the longest. Other nodes are avoided because, during a rolling restart, clients might
+// still be reconnecting to them.
 func (e *Engine) longestReachable(term uint64, nodes []raft.Server) []raft.Server {
 	const reconnectTime = time.Minute
 	longAgo := time.Now().Add(-reconnectTime)
@@ -88,9 +88,9 @@ func (e *Engine) longestReachable(term uint64, nodes []raft.Server) []raft.Serve
 	return slices.DeleteFunc(slices.Clone(nodes), func(s raft.Server) bool { return since[s.ID].After(first) })
 }
 
-// transferTimeout returns the timeout for one step of a transfer. A step may have to open a TLS connection,
-// which takes several round trips, or wait for the target to store its term and vote, which takes two syncs
-// each.
+// transferTimeout returns the timeout for one step of a transfer. A step may have to open a TLS connection, which
+// takes several round trips. It may also have to wait while the target stores its term and its vote, and each of
+// these writes takes two syncs.
 func (e *Engine) transferTimeout() time.Duration {
 	return e.cfg.ElectionTimeout + 4*e.timeouts.extension() + 6*e.writes.typical()
 }

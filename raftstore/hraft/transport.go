@@ -19,14 +19,14 @@ import (
 //     on the connections' goroutines, which changes its term and role concurrently with the main loop. A
 //     node could then vote twice in a term, and a deposed leader could write an entry in its successor's
 //     term (hashicorp/raft issue 695).
-//   - While raft is busy with an RPC from the leader, it responds to the leader's heartbeats itself, so
+//   - It responds to the leader's heartbeats itself while raft is busy with an RPC from that leader, so
 //     that a slow disk does not make the leader lose its lease. See answerHeartbeat.
 //   - It reports the leader's messages to the catchUpTracker. raft exposes only this node's own progress,
 //     not the commit index that the leader sent.
 //   - It rejects entries that do not match their checksums, before raft writes them. TCP's checksum is
 //     too weak to protect stored data.
-//   - It stops this node if the leader sends data in a newer format than this build supports, before raft
-//     writes it.
+//   - It stops this node if the leader sends data in a newer format than this build supports. raft never
+//     writes that data.
 //   - It stops this node with ErrDamaged if the leader's log conflicts with an entry that this node has
 //     applied.
 //   - It responds to an InstallSnapshot itself if this node already has the snapshot's entries.
@@ -58,7 +58,7 @@ type checkedTransport struct {
 	fail            func(error)                            // stops this node
 	consents        func(*raft.RequestPreVoteRequest) bool // see isConsentRequest
 
-	preVoted atomic.Pointer[position] // the last log position at the time of the last pre-vote; see RequestVote
+	preVoted atomic.Pointer[position] // where the log ended at the most recent pre-vote; see RequestVote
 	voted    grantedVote              // the last vote granted; used only by the run goroutine
 
 	serving  chan struct{} // closed when the serve method has set the state, fail and consents fields
@@ -130,9 +130,9 @@ func (t *checkedTransport) run() {
 	}
 }
 
-// handle responds to an RPC, either directly or by passing it to raft. The next result is a heartbeat that arrived in
-// the meantime and could not be handled yet, if there is one. The more result is false if the transport has been
-// closed.
+// handle responds to an RPC, either directly or by passing it to raft. If a heartbeat arrives while raft is busy and
+// cannot be answered yet, handle returns it for the caller to handle next. The boolean result is false if the
+// transport has been closed.
 func (t *checkedTransport) handle(rpc raft.RPC, response chan raft.RPCResponse) (next raft.RPC, more bool) {
 	forRaft, ok := t.check(rpc)
 	if !ok {
@@ -159,9 +159,9 @@ func (t *checkedTransport) handle(rpc raft.RPC, response chan raft.RPCResponse) 
 	return next, true
 }
 
-// check validates an RPC and returns it, possibly modified, for passing to raft. forRaft is false if raft must not
-// receive the RPC. In that case, this method has either responded to the RPC itself or stopped this node, which
-// closes the connection.
+// check validates an RPC and returns it, possibly modified, for passing to raft. It returns false if raft must not
+// receive the RPC. In that case, check has either responded to the RPC or stopped this node. Stopping the node closes
+// the connection.
 func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 	if err := t.log.awaitAllWritten(); err != nil {
 		rpc.Respond(nil, err)
@@ -189,7 +189,9 @@ func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 		request := *c // modify a copy, because an in-memory transport shares one request among all nodes
 		request.ID, rpc.Command = t.state.asVoter(c.ID), &request
 		if address, id := t.state.formerLeader(); id != "" {
-			request.Addr = t.EncodePeer(id, address) // pose as the former leader, to which raft grants a pre-vote without storing anything
+			// Make the request appear to come from the former leader, because raft denies pre-votes to all other
+			// nodes while it knows a leader. Granting a pre-vote stores nothing.
+			request.Addr = t.EncodePeer(id, address)
 		}
 	case *raft.RequestVoteRequest:
 		request := *c
@@ -215,8 +217,8 @@ func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 	return rpc, true
 }
 
-// checkInstall is the part of [checkedTransport.check] that handles an InstallSnapshot request. It discards unneeded
-// snapshots in the background, so that raft can handle other RPCs in the meantime.
+// checkInstall is the part of [checkedTransport.check] that handles an InstallSnapshot request. It discards an
+// unneeded snapshot in the background, so that reading it does not block other RPCs.
 func (t *checkedTransport) checkInstall(rpc raft.RPC, c *raft.InstallSnapshotRequest) (_ raft.RPC, forRaft bool) {
 	if t.state.hasEntry(c.LastLogIndex, c.LastLogTerm) {
 		t.discards.Go(func() { discardSnapshot(rpc, c, nil) })
@@ -243,9 +245,8 @@ func discardSnapshot(rpc raft.RPC, c *raft.InstallSnapshotRequest, reason error)
 	rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: c.RPCHeader, Term: c.Term, Success: err == nil}, err)
 }
 
-// awaitResponse waits for raft's response to an RPC, and responds to heartbeats in the meantime. If it encounters a
-// heartbeat that it cannot handle, it returns that heartbeat in the next result, and leaves all later heartbeats
-// queued.
+// awaitResponse waits for raft's response to an RPC, and answers heartbeats while it waits. At the first heartbeat
+// that it cannot answer, it stops reading heartbeats. It later returns that heartbeat along with raft's response.
 func (t *checkedTransport) awaitResponse(rpc raft.RPC, response <-chan raft.RPCResponse) (r raft.RPCResponse, next raft.RPC, more bool) {
 	heartbeats := t.heartbeats
 	for {

@@ -89,8 +89,9 @@ func openVoteStore(store raft.StableStore, mustExist bool) (*voteStore, error) {
 		}
 	}
 	v.current.term = max(v.current.term, v.current.voteTerm) // older versions of coordd could write a lower term after a vote
-	// The process that wrote the ballot may have exited after a failed sync, leaving the value only in
-	// the page cache. Writing it again forces it to disk, along with the segment list in the same file.
+	// The process that wrote the ballot may have exited after a failed sync, leaving the value only in the page
+	// cache. Write the ballot again to force it to disk. This also syncs raft-wal's segment list, which is in the
+	// same file.
 	if err := v.save(v.current); err != nil {
 		return nil, fmt.Errorf("write vote: %w", err)
 	}

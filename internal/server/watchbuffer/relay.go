@@ -86,8 +86,8 @@ func (q *Queue) relayStream(ctx context.Context, ss grpc.ServerStream, leader gr
 	}
 }
 
-// read queues the leader's responses until one is discarded. It does not decode them, so that it keeps up
-// with the connection.
+// read queues the leader's responses, and stops when the queue overflows and discards one. To keep up with the
+// connection, read does not decode the responses.
 func (q *Queue) read(up grpc.ClientStream, added chan<- struct{}) error {
 	ok := true
 	receive := receiver(func(data mem.BufferSlice) { ok = q.addEncoded(data) })

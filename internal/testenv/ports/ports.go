@@ -45,7 +45,7 @@ func Reserve(n int) (*Block, error) {
 			return b, nil
 		}
 		if errs = append(errs, err); len(errs) == 100 {
-			break // this many failures cannot be explained by busy ports
+			break // busy ports alone would not cause this many failures
 		}
 	}
 	return nil, fmt.Errorf("reserve ports: %w", errors.Join(errs...))

@@ -88,7 +88,7 @@ func (s *Server) Client(l *Link) *clientv3.Client {
 // create a Link.
 type Link struct {
 	mu        sync.Mutex
-	connected chan struct{} // closed while the link is not cut
+	connected chan struct{} // a closed channel, except while the link is cut
 	conns     map[*conn]struct{}
 }
 

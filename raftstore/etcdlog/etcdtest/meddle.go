@@ -55,7 +55,7 @@ func (t *txn) Commit() (*clientv3.TxnResponse, error) {
 	})
 }
 
-// Each of the three faults that Lossy injects affects one in faultRate transactions.
+// Lossy injects three kinds of fault. Each kind affects a transaction with probability 1/faultRate.
 const faultRate = 50
 
 // Lossy injects random faults into c's transactions: dropped requests, dropped responses and delayed

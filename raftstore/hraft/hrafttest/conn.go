@@ -164,7 +164,7 @@ func (d *deadline) set(p *pipe, t time.Time) {
 	timer = time.AfterFunc(time.Until(t), func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if d.timer == timer { // otherwise the deadline has been reset in the meantime
+		if d.timer == timer { // ignore this timer if the deadline has been reset since it was started
 			d.passed = true
 			p.change()
 		}
@@ -182,9 +182,9 @@ func (p *pipe) read(b []byte) (int, error) {
 	}
 }
 
-// tryRead reads without blocking. If there is nothing to read, the again result tells the caller when to retry.
-// tryRead checks for a partition while holding mu. Otherwise, data written after a partition began could still reach
-// a reader that had checked earlier.
+// tryRead reads without blocking. If there is nothing to read, it returns a [wait] that tells the caller when to
+// retry. It holds mu from the partition check until the read. Otherwise, a partition could begin after the check, and
+// the reader could receive data that was written during the partition.
 func (p *pipe) tryRead(b []byte) (n int, again wait, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -225,8 +225,9 @@ func (p *pipe) arrived() int {
 	return n
 }
 
-// tryWrite writes without blocking. If it cannot write everything, the again result tells the caller when to retry.
-// informed is true if the writer could have learned by now that the reader has closed the connection.
+// tryWrite writes without blocking. If it cannot write everything, it returns a [wait] that tells the caller when to
+// retry. The informed argument is true if the writer could have learned by now that the reader has closed the
+// connection.
 func (p *pipe) tryWrite(b []byte, informed bool) (n int, again wait, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -296,9 +297,9 @@ func (p *pipe) vanish() {
 	}
 }
 
-// endHasArrived reports whether the reader could have learned by now that the writer has closed the
-// connection. It is called when the reader sends data in the opposite direction. A write must not
-// fail before a read would, because gRPC would retry its calls in a busy loop until the read failed.
+// endHasArrived reports whether the reader could have learned by now that the writer has closed the connection. It is
+// called when the reader sends data in the opposite direction, to decide whether that write fails. The write must not
+// fail sooner than a read would. If it did, gRPC would retry its calls in a busy loop until the read failed too.
 func (p *pipe) endHasArrived() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

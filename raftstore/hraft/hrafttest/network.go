@@ -156,8 +156,8 @@ func (n *Network) kill(name string, closeWriter func(*pipe)) {
 			}
 		}
 	}
-	// Close the host's incoming pipes last. Otherwise, one of its goroutines might notice and close its
-	// connection normally, and the data that it had written would still be delivered.
+	// Close the host's incoming pipes last. Otherwise, one of the host's goroutines might see a read fail and close
+	// its connection normally. The data that it had written would then be delivered instead of lost.
 	for _, p := range read {
 		p.closeReader()
 	}

@@ -9,9 +9,9 @@ package trigger
 import "time"
 
 const (
-	// bytesPerThreshold is the snapshot size above which Thresholds.Entries is scaled up in proportion to the
-	// snapshot's size. Even a small entry costs a 4 KiB page write, so the default threshold of 16,384 entries
-	// corresponds to at least this many bytes written.
+	// If a snapshot is larger than bytesPerThreshold, Thresholds.Entries is scaled up in proportion to the snapshot's
+	// size. The value matches the default threshold of 16,384 entries. Even a small entry costs a 4 KiB page write,
+	// so 16,384 entries write at least 64 MiB.
 	bytesPerThreshold = 64 << 20
 
 	// maxReplayTime limits how much a postponed snapshot can slow down a restart. It matters for logs
