@@ -26,7 +26,7 @@ const (
 	// etcdHistoryTimeout limits how long a node may spend reading its cluster's history at startup.
 	etcdHistoryTimeout = 30 * time.Second
 
-	// replayTimeout bounds how long coordd snapshot reads etcd's data, which may be large.
+	// replayTimeout limits how long the "coordd snapshot" command may spend reading etcd's data, which may be large.
 	replayTimeout = 10 * time.Minute
 )
 
@@ -40,8 +40,8 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 	if err != nil || ctx.Err() != nil {
 		return nil, nil, err
 	}
-	// Disable the detection of old copies of the data directory, because etcd's connections do not carry the last seen
-	// index that it relies on.
+	// Disable the detection of old copies of the data directory. It relies on the last seen index, which etcd's
+	// connections do not carry.
 	lastIndex := uint64(math.MaxUint64)
 	n.lastIndex.Store(&lastIndex)
 	member, err := n.startEtcdMember(ctx, initial)
@@ -61,8 +61,9 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 	return engine, member, nil
 }
 
-// keepContactingLeader reports this node's address in the background until stop is called. If the node has moved, the
-// leader needs that address to send it the log. Each unreachable peer can delay a contact by seconds.
+// keepContactingLeader periodically reports this node's address to the leader until stop is called. If the node has
+// moved, the leader needs the new address to send it the log. The reports run in the background, because each
+// unreachable peer can delay a report by seconds.
 func (n *Node) keepContactingLeader(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var contacting sync.WaitGroup
@@ -100,9 +101,9 @@ func (n *Node) awaitEtcdLog(ctx context.Context, member *etcd.Member) error {
 	}
 }
 
-// reportEtcdWait reports why the embedded etcd is unusable, and returns the time until the next attempt. It also
-// reports that this node was removed, because a removed etcd member stops as soon as it reaches the others, which is
-// usually before the engine is open.
+// reportEtcdWait reports why the embedded etcd is unusable, and returns the time until the next attempt. One possible
+// reason is that this node was removed from the cluster. That has to be reported here, because a removed etcd member
+// stops as soon as it contacts the other members, usually before the engine is open.
 func (n *Node) reportEtcdWait(err error) time.Duration {
 	if !n.mux.Removed() {
 		n.health.setEngine(fmt.Errorf("waiting for etcd quorum: %w", err))
@@ -113,9 +114,9 @@ func (n *Node) reportEtcdWait(err error) time.Duration {
 	return repeatAfter
 }
 
-// startEtcdMember starts this node's etcd member, using its existing data if there is any. A new member starts
-// with the initial configuration if this node decided that configuration. Otherwise, it waits until other nodes
-// list it as a member. startEtcdMember returns nil if ctx is cancelled.
+// startEtcdMember starts this node's etcd member, using its existing data if there is any. A new member starts with the
+// initial configuration if this node decided that configuration. Otherwise, the new member starts only after other
+// nodes list this node as a member. startEtcdMember returns nil if ctx is cancelled.
 func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) (*etcd.Member, error) {
 	cfg := etcd.Config{
 		Dir: n.identity.EtcdDir(), NodeID: n.identity.NodeID(), ClusterID: n.identity.ClusterID(), Members: initial,

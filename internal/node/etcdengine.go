@@ -36,8 +36,9 @@ func (n *Node) openEtcdLog(cfg etcdlog.Config) (*etcdlog.Engine, error) {
 	return engine, nil
 }
 
-// etcdStateLimit returns how much state fits in etcd's quota. etcd needs room for two snapshots, and the same
-// amount again for the log and the reserves.
+// etcdStateLimit returns how much state fits in etcd's quota. etcd needs room for two snapshots, the log and the
+// reserves. The limit is therefore a third of the quota that remains after logRoom, but at least a quarter of the whole
+// quota.
 func etcdStateLimit(s raftstore.Stats) capacity.Limit {
 	quota := cmp.Or(s.EtcdQuota, etcdlog.DefaultQuota)
 	l := capacity.NewLimit(capacity.Etcd, quota, max((quota-logRoom)/3, quota/4))
@@ -54,8 +55,8 @@ func etcdDatabaseUsage(s raftstore.Stats) capacity.Usage {
 	}}
 }
 
-// replaceLostLeaders runs peer.Mux.ReplaceLostLeaders if the log is in an external etcd. The other engines
-// elect their leader over the peer port, so they notice when it is unreachable.
+// replaceLostLeaders runs peer.Mux.ReplaceLostLeaders if the log is in an external etcd. The other engines elect their
+// leader over the peer port, so they detect an unreachable leader themselves.
 func (n *Node) replaceLostLeaders(ctx context.Context, engine raftstore.Engine) {
 	if e, ok := engine.(*etcdlog.Engine); ok && n.cfg.usesExternalEtcd() {
 		n.mux.ReplaceLostLeaders(ctx, e)

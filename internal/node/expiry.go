@@ -68,8 +68,8 @@ func (n *Node) watchCertificates(ctx context.Context) (stop func()) {
 	}
 }
 
-// logExpiry logs that a certificate's renewal is overdue, unless the same message was logged recently. last is
-// the time of the previous message, and the result is the value to pass next time.
+// logExpiry logs that a certificate's renewal is overdue, unless the same message was logged recently. The last
+// parameter is the time of the previous message. The caller passes the result as that parameter in the next call.
 func (n *Node) logExpiry(ctx context.Context, port telemetry.Port, v certs.Validity, last time.Time) time.Time {
 	if !v.RenewalOverdue() {
 		return time.Time{}

@@ -215,8 +215,8 @@ type recentLine struct {
 	dropped int       // occurrences dropped since the message was last logged
 }
 
-// allow reports whether to log a message now, and if so, how many duplicates were dropped since it was last
-// logged. It returns false until the message has been recurring for the given delay.
+// allow reports whether to log a message now. If so, it also returns how many duplicates were dropped since the message
+// was last logged. It returns false until the message has been recurring for the given delay.
 func (l *recentLines) allow(key string, now time.Time, delay time.Duration) (dropped int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -68,9 +68,10 @@ func (b MemoryBudget) lower(source string, read memlimit.Provider) MemoryBudget 
 // does not count, such as the executable, and for allocations during a collection.
 func (b MemoryBudget) runtimeLimit() int64 { return max(b.Bytes-48<<20-b.Bytes/16, b.Bytes/2) }
 
-// limit returns how much state fits in the budget. engine is the additional memory that the engine needs. The state may
-// use a third of what is available. Another third is for a second copy, which exists while the node installs a
-// snapshot, or if all data is replaced while it writes one. The last third is for the reserves and for garbage.
+// limit returns how much state fits in the budget. The engine parameter is the additional memory that the engine needs.
+// The state may use a third of the available memory. Another third is for a second copy of the state. That copy exists
+// while the node installs a snapshot, or if all data is replaced while the node writes a snapshot. The last third is
+// for the reserves and for garbage.
 func (b MemoryBudget) limit(engine int64) capacity.Limit {
 	const fixed = 160 << 20 // the executable, caches and buffers
 	return capacity.NewLimit(capacity.Memory, b.Bytes, max((b.Bytes-fixed-engine)/3, b.Bytes/8))
@@ -123,7 +124,8 @@ func paceGC(ctx context.Context) {
 // seconds, so such a heap is allowed to triple between collections. Payloads contain no pointers, so a heap of payloads
 // is cheap to collect and is allowed to grow by only 50%.
 func gcPercent(live, scannable uint64) int {
-	const minGarbage, step = 16 << 20, 25 // changing GOGC stops the world, so it is rounded down to a multiple of step
+	// Changing GOGC stops the world. Rounding the result down to a multiple of step makes changes rare.
+	const minGarbage, step = 16 << 20, 25
 	percent := 100 * (3*scannable + minGarbage) / max(live, 1)
 	return int(min(max(percent, 50), 200)) / step * step
 }

@@ -40,8 +40,8 @@ const (
 	// keep the data directory locked.
 	stopTimeout = 20 * time.Second
 
-	// failTimeout replaces stopTimeout if the node has failed. A leader with a hung disk keeps sending
-	// heartbeats until its process exits, which prevents other nodes from taking over.
+	// failTimeout replaces stopTimeout if the node has failed. It is short because a leader with a hung disk keeps
+	// sending heartbeats until its process exits, and those heartbeats prevent other nodes from taking over.
 	failTimeout = time.Second
 )
 

@@ -63,8 +63,8 @@ func (n *Node) selfInfo() peer.NodeInfo {
 	return info
 }
 
-// members returns the engine's view of the configuration. It returns nil until the engine is open, and raft
-// does not dial before then.
+// members returns the engine's view of the configuration. It returns nil until the engine is open. Raft does not dial
+// other nodes before then.
 func (n *Node) members() []raftstore.Member {
 	if e := n.engine.Load(); e != nil {
 		return (*e).Members()
@@ -82,8 +82,8 @@ func (n *Node) lastLogIndex() (index uint64, known bool) {
 	return max(*onDisk, n.replica.Progress().Applied), true
 }
 
-// locate returns a member's client address. Every Status call needs this node's own address, so that case
-// bypasses the Mux, which would call selfInfo.
+// locate returns a member's client address. It returns this node's own address directly, because every Status call
+// needs that address, and the Mux would call selfInfo to get it.
 func (n *Node) locate(ctx context.Context, nodeID string) (string, error) {
 	if nodeID == n.identity.NodeID() {
 		return n.clientAddress, nil

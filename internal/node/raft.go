@@ -94,8 +94,8 @@ func (n *Node) openDisk(ctx context.Context) (*hraft.Disk, error) {
 	missing := n.missingData("raft")
 	member := n.identity.Phase() == peer.PhaseMember
 	if member && !dirExists(dir) {
-		// OpenDisk would create the directory. If the operator then moved the old one back with mv, it would
-		// end up inside the new one.
+		// OpenDisk would create the missing directory. If the operator then moved the old directory back with mv, it
+		// would end up inside the new one.
 		return nil, fmt.Errorf("open disk: %w", missing)
 	}
 	if err := checkMachineFormat(dir); err != nil {

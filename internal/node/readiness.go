@@ -74,7 +74,7 @@ func (h *health) stop() {
 	h.stopping = true
 }
 
-// A check is one condition for readiness. err is nil if it is met.
+// A check is one condition for readiness. Its err field is nil if the condition is met.
 type check struct {
 	name string
 	err  error
@@ -108,8 +108,8 @@ func (h *health) ready() error {
 	return nil
 }
 
-// serving returns nil if the node has a server and is not shutting down, even if that server is not ready.
-// Otherwise, it returns the reason.
+// serving returns nil if the node has a server and is not shutting down. The server need not be ready. In all other
+// cases, it returns the reason why the node is not serving.
 func (h *health) serving() error {
 	h.mu.Lock()
 	serving := h.server != nil && !h.stopping
@@ -175,9 +175,9 @@ func (n *Node) storeMembership(engine raftstore.Engine) error {
 	} else if err != nil {
 		return err
 	}
-	// A new leader can discard the uncommitted entry that adds a node, and the node must then be able to join
-	// again. A node becomes a voter only after that entry is committed. etcd needs no such check, because it
-	// reports only committed members.
+	// With raft, confirm the membership only once this node is a voter, which implies that the entry that added it is
+	// committed. Until then, a new leader can discard that entry, and this node must be able to join again. etcd needs
+	// no such check, because it reports only committed members.
 	hasVote := func(m raftstore.Member) bool { return m.ID == n.identity.NodeID() && m.Voter }
 	if n.cfg.Engine == EngineRaft && !slices.ContainsFunc(engine.Members(), hasVote) {
 		return nil

@@ -47,6 +47,6 @@ func (r *redisPort) stop(ctx context.Context) error {
 	return r.port.Stop(ctx)
 }
 
-// wait blocks until the commands that were still running when the stop method returned have finished. They finish when
-// the server stops.
+// wait blocks until all Redis commands have finished. Commands that are still running after redisPort.stop returns
+// finish when the server stops.
 func (r *redisPort) wait() { r.serving.Wait() }

@@ -16,7 +16,7 @@ import (
 // connection is called a claim. However, a stale node connects in the same way, and must not stop a cluster
 // that is in use. Whether a single node yields to a claim therefore depends on both sides:
 //
-//	this node's cluster               the caller has a leader    the caller has none
+//	this node's cluster               the claimant has a leader  the claimant has none
 //	never used                        yields                     yields
 //	waiting for a restore             yields                     keeps running
 //	used, younger than newClusterAge  yields                     keeps running
@@ -84,7 +84,7 @@ func (n *Node) checkClaim(ctx context.Context, claim peer.Claim) error {
 		return nil
 	}
 	if n.replica.State().Used || n.cfg.AwaitRestore {
-		if !n.mux.HasLeader(ctx, claim) || n.isEstablished() { // a restore might have begun meanwhile
+		if !n.mux.HasLeader(ctx, claim) || n.isEstablished() { // a restore might have begun during the call to HasLeader
 			return nil
 		}
 	}

@@ -19,8 +19,8 @@ const (
 	// statusInterval is how often a service polls the node's state.
 	statusInterval = 250 * time.Millisecond
 
-	// maxStartupWait is how long a service waits before it reports the node as started, even if the node is still
-	// reading its data. Otherwise, systemd would kill the node after 90 seconds.
+	// maxStartupWait limits how long a service waits for the node to start. After that, it reports the node as started
+	// even if the node is still reading its data. Otherwise, systemd would kill the node after 90 seconds.
 	maxStartupWait = 30 * time.Second
 )
 

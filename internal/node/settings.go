@@ -132,15 +132,15 @@ func flagText(value any) (string, error) {
 	}
 }
 
-// bypassProxy makes embedded etcd members connect to each other directly, even if the environment configures a
-// proxy. It has to set NO_PROXY because etcd has no option for this, and uses net/http, which reads the
-// environment only once. If traces or metrics are exported, the exporter may need the proxy, so only the
-// addresses in --join bypass it.
+// bypassProxy makes embedded etcd members connect to each other directly, even if the environment configures a proxy.
+// etcd has no option for this, so bypassProxy sets NO_PROXY. It must run early, because net/http reads the environment
+// only once. Normally, all addresses bypass the proxy. If traces or metrics are exported, the exporter may need the
+// proxy, so only the addresses in --join are added to NO_PROXY.
 func (c *Config) bypassProxy() error {
 	if c.Engine != EngineEtcd || !c.Etcd.embedded() {
 		return nil
 	}
-	c.proxy = httpproxy.FromEnvironment() // for token issuers
+	c.proxy = httpproxy.FromEnvironment() // keep the original proxy settings for requests to token issuers
 	direct := "*"
 	if anySet("OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_METRICS_ENDPOINT") {
 		join, err := peer.ParseJoin(c.Join)

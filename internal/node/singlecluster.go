@@ -20,16 +20,16 @@ import (
 	"coordd.dev/raftstore/hraft"
 )
 
-// This file handles nodes that formed a single-node cluster and are later restarted with a --join that lists
-// other nodes. This happens when installing a package starts coordd before it is configured. Clients would
-// mistake these separate clusters for one, and each cluster could grant the same lock. If a node's cluster was
-// never used, the node takes a new identity and joins the others. Otherwise, it rejects clients until an
-// operator has decided which data to keep.
+// This file handles nodes that formed a single-node cluster and are later restarted with a --join that lists other
+// nodes. This happens when a package installation starts coordd before the operator has configured it. Clients would
+// mistake these separate clusters for one, and each cluster could grant the same lock. If a node's cluster was never
+// used, the node takes a new identity and joins the others. Otherwise, it rejects clients until an operator has decided
+// which data to keep.
 
 // A clusterHistory describes the past of a single-node cluster, based on the node's data.
 type clusterHistory struct {
 	alwaysSingle bool // the cluster never had another member
-	unused       bool // in addition, no client ever opened a session or changed anything
+	unused       bool // alwaysSingle is true, and no client ever opened a session or changed anything
 }
 
 // openIdentity opens the data directory. If the node is the only member of an unused cluster and
@@ -192,7 +192,7 @@ func (n *Node) watchConflicts(ctx context.Context, engine raftstore.Engine) {
 	}
 }
 
-// isLeftover reports whether the other node is a stale member of a cluster from which this one was restored.
+// isLeftover reports whether the other node is a stale member of a cluster from which this node's cluster was restored.
 func (n *Node) isLeftover(c peer.Conflict) bool {
 	return !c.HasLeader && slices.Contains(n.replica.Sources(), c.Cluster)
 }

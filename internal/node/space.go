@@ -63,8 +63,8 @@ type raftSpace struct {
 	budget     atomic.Int64 // the budget that the latest limit is based on; read by the engine
 }
 
-// newRaftSpace returns a raftSpace for the disk that contains dir. used returns the size of the log and the
-// snapshots.
+// newRaftSpace returns a raftSpace for the disk that contains dir. The given function returns the size of the log and
+// the snapshots.
 func newRaftSpace(dir string, used func() int64) *raftSpace {
 	s := &raftSpace{measure: func() (int64, bool) {
 		available, total := diskSpace(dir)

@@ -25,8 +25,9 @@ type portTLS struct {
 	certificates map[telemetry.Port]*certs.Source
 }
 
-// openTLS loads the certificates. If other nodes would reject the peer certificate, it returns an error now instead
-// of letting their connections fail later. clientAddress and peerAddress are this node's advertised addresses.
+// openTLS loads the certificates. If other nodes would reject the peer certificate, it returns an error now instead of
+// letting their connections fail later. The parameters clientAddress and peerAddress are this node's advertised
+// addresses.
 func (c *Config) openTLS(clientAddress, peerAddress string, logger *slog.Logger) (t portTLS, err error) {
 	t.certificates = make(map[telemetry.Port]*certs.Source)
 	t.handshaker = certs.NewHandshaker(max(1, runtime.GOMAXPROCS(0)*3/4))

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// maxClockSpread is the largest difference at which two clocks are considered to agree.
+	// maxClockSpread is how far apart two clocks may be and still be considered to agree.
 	maxClockSpread = time.Minute
 
-	// clockTimeout limits how long a cold start waits for the clocks of the other members.
+	// clockTimeout limits how long a node waits for the other members to report their time after a cold start.
 	clockTimeout = 2 * time.Second
 )
 
@@ -48,8 +48,8 @@ func (f *tokenFloor) Command(ctx context.Context) []byte {
 	return machine.AppendCommand(nil, &machine.Bootstrap{Cluster: f.node.identity.ClusterID(), Floor: core.Token(now) << replica.TokensPerMilli})
 }
 
-// askClocks returns how far the clocks of a majority are ahead of this node's clock. It requires a majority to
-// agree because tokens never decrease, so the effect of one wrong clock would be permanent.
+// askClocks returns how far the clocks of a majority are ahead of this node's clock. A majority must agree on the time,
+// because one wrong clock would otherwise have a permanent effect: fencing tokens never decrease.
 func (f *tokenFloor) askClocks(ctx context.Context) (offset time.Duration, agreed bool) {
 	n := f.node
 	others := slices.DeleteFunc(slices.Clone(n.members()), func(m raftstore.Member) bool { return !m.Voter || m.ID == n.identity.NodeID() })

@@ -3,7 +3,7 @@ package retry
 import "time"
 
 const (
-	smallFleet       = 256                  // number of sessions that the nodes can serve at once, without spreading
+	smallFleet       = 256                  // number of sessions that the nodes can serve at the same moment
 	spreadPerSession = 5 * time.Millisecond // about three times a node's CPU time for a new TLS connection
 	maxSpread        = 20 * time.Second
 )

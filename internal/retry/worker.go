@@ -40,7 +40,9 @@ func (b *WorkerBackoff) Failed(attempt int) {
 	if attempt == 1 {
 		limit *= 4
 	}
-	limit = max(limit, time.Duration(attempt)*MinFailurePause) // without a retry policy, a bad job is retried forever
+	// Raise the limit with each attempt at the same job. Without a retry policy, a bad job is retried forever, so its
+	// retries must slow down.
+	limit = max(limit, time.Duration(attempt)*MinFailurePause)
 	b.pause, b.limit = min(max(b.pause, MinFailurePause), b.Max), min(limit, b.Max)
 }
 

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// A leadership transfer is abandoned after one election timeout, when Raft aborts it. etcd itself would wait
-	// longer, which is pointless if all members are stopping. maxTransferTime caps the wait, so that a long election
-	// timeout does not delay a shutdown.
+	// maxTransferTime caps the wait for a leadership transfer, so that a long election timeout does not delay a
+	// shutdown. Otherwise the wait lasts one election timeout, after which Raft aborts the transfer. etcd itself would
+	// wait even longer, which is pointless if all members are stopping.
 	maxTransferTime = 3 * time.Second
 
 	// closeTimeout limits how long Close waits for a failed member. The goroutine that reported the failure may

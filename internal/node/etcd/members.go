@@ -88,12 +88,12 @@ func (m *Member) RemoveMember(ctx context.Context, nodeID string) error {
 	return nil
 }
 
-// retry calls f until it succeeds or fails permanently. The outcome of a failed attempt may be unknown,
-// so f must first check whether the change has happened. A learner may need minutes to catch up, so the
-// caller decides whether to wait for that.
+// retry calls f until it succeeds or fails permanently. The outcome of a failed attempt may be unknown, so f must first
+// check whether the change has happened. If a learner is not ready, retry returns that error: catching up may take
+// minutes, so the caller decides whether to wait.
 //
-// Raft silently drops a membership change if another one is pending or the leader changes, and etcd then
-// waits forever. Each attempt therefore has a timeout, which doubles whenever it expires.
+// Raft silently drops a membership change if another one is pending or the leader changes, and etcd then waits forever.
+// Each attempt therefore has a timeout, which doubles whenever it expires.
 func retry(ctx context.Context, f func(context.Context) error) error {
 	for timeout := attemptTimeout; ; {
 		try, cancel := context.WithTimeout(ctx, timeout)
@@ -159,7 +159,7 @@ func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 			return nil
 		}
 		select {
-		case <-changed: // fires before moved, because etcd only polls for the new leader
+		case <-changed: // usually ready before the moved channel, because etcd polls for the new leader
 		case err := <-moved:
 			return err
 		case <-ctx.Done():
@@ -170,8 +170,8 @@ func (m *Member) Transfer(ctx context.Context, nodeID string) error {
 
 // moveToAnyVoter lets etcd choose its next leader. It may continue to block after ctx is done.
 //
-// After one failed request, etcd considers a peer inactive until it reconnects, although its streams still work. If that
-// leaves no candidate, moveToAnyVoter tries a random one.
+// After one failed request to a peer, etcd considers that peer inactive until it reconnects, even if the peer's streams
+// still work. If etcd therefore finds no candidate, moveToAnyVoter tries a random voter.
 func moveToAnyVoter(ctx context.Context, s *etcdserver.EtcdServer) error {
 	err := s.TryTransferLeadershipOnShutdown()
 	if !errors.Is(err, servererrors.ErrUnhealthy) {
@@ -187,7 +187,7 @@ func moveToAnyVoter(ctx context.Context, s *etcdserver.EtcdServer) error {
 // AlwaysAlone reports whether the cluster never had another member. etcd remembers the members that
 // were removed.
 func (m *Member) AlwaysAlone() bool {
-	s, err := m.beginCall(context.Background()) // a restart would close the database
+	s, err := m.beginCall(context.Background()) // prevents a restart, which would close the database
 	if err != nil {
 		return false
 	}

@@ -19,18 +19,18 @@ const (
 	// request may contain a whole database.
 	readTimeout = 5 * time.Minute
 
-	// idleTimeout is how long an unused connection stays open. etcd's HTTP clients never close idle
-	// connections, and one of them keeps its connections even after its server has stopped. etcd's periodic
-	// requests are more frequent than this.
+	// idleTimeout is how long an unused connection stays open. It is longer than the interval between etcd's periodic
+	// requests. A timeout is needed because etcd's HTTP clients never close idle connections. One of these clients even
+	// keeps them open after its etcd server has stopped.
 	idleTimeout = 12 * time.Second
 
 	// shutdownTimeout is how long Close waits for requests from other members to finish.
 	shutdownTimeout = time.Second
 )
 
-// A peerServer serves requests from other members. It starts before the member, and rejects requests until the
-// member is running. Members query each other during startup, so they would otherwise wait for each other if
-// they started at the same time.
+// A peerServer serves requests from other members. It starts before the member, and rejects requests until the member
+// is running. Members query each other during startup. If these queries blocked instead of failing, members that start
+// at the same time would wait for each other.
 type peerServer struct {
 	http    http.Server
 	handler atomic.Pointer[http.Handler] // nil unless the member is running

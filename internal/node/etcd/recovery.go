@@ -32,12 +32,12 @@ const (
 	metaPagesSize = 128 << 10
 )
 
-// rewriteUnsynced rewrites and syncs the data that may exist only in the kernel's page cache. Such data remains
-// if the previous process was killed, or if a sync failed, because the kernel then marks the pages as clean.
-// Without this step, a member could rely on entries that the next power failure would lose.
+// rewriteUnsynced rewrites and syncs the data that may exist only in the kernel's page cache. Such data remains if the
+// previous process was killed. It also remains after a failed sync, because the kernel then marks the unwritten pages
+// as clean. Without this step, a member could rely on entries that the next power failure would lose.
 //
-// Two parts of the data can be affected. One is the last WAL file; earlier files are safe because a failed sync
-// stops the member. The other is the database's meta pages, which are written last and synced separately.
+// Two parts of the data can be affected. One is the last WAL file; earlier files are safe because a failed sync stops
+// the member. The other is the database's meta pages, which are written last and synced separately.
 func rewriteUnsynced(dir string) error {
 	logs, err := filepath.Glob(filepath.Join(datadir.ToWALDir(dir), "*.wal"))
 	if err != nil {
@@ -81,13 +81,13 @@ func rewriteFile(path string, limit int64) (err error) {
 	return file.Sync()
 }
 
-// installDatabase reinstalls a database that this member received from the leader. It does so if the received
-// file still exists next to the old database, and contains all entries that precede the log.
+// installDatabase reinstalls a database that this member received from the leader. It does so if the received file
+// still exists next to the old database, and contains all entries that precede the log.
 //
-// etcd renames the new database over the old one without syncing the directory. When it closes the old
-// database, it also writes the new database's index into it. A power failure can therefore bring back the old
-// database with the new index. etcd would mistake it for the new database, and this member's state would be
-// missing entries that all other members have.
+// etcd renames the new database over the old one without syncing the directory. It also writes the new database's index
+// into the old database when closing it. A power failure can therefore bring back the old database with the new index.
+// etcd would mistake it for the new database, and this member's state would be missing entries that all other members
+// have.
 func installDatabase(dir string, logger *zap.Logger) error {
 	received, err := filepath.Glob(filepath.Join(datadir.ToSnapDir(dir), "*.snap.db"))
 	if err != nil || len(received) == 0 || !wal.Exist(datadir.ToWALDir(dir)) {

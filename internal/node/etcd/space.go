@@ -15,20 +15,20 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// This file keeps etcd's database below its quota. The database file never shrinks by itself: etcd reuses freed
-// pages, but the whole file counts against the quota. When the file reaches the quota, etcd raises an alarm,
-// and the cluster rejects writes until the alarm is disarmed. Operators cannot access the embedded etcd, so
-// each member defragments its own file, and the leader disarms the alarm.
+// This file keeps etcd's database below its quota. The database file never shrinks by itself: etcd reuses freed pages,
+// but the whole file counts against the quota. When the file reaches the quota, etcd raises an alarm, and the cluster
+// rejects writes until the alarm is disarmed. Operators cannot access the embedded etcd, so each member defragments its
+// own file, and the leader disarms the alarm.
 //
-// Defragmenting copies the data in use, in transactions of 10,000 keys that are built in memory. With a
-// large state, it takes gigabytes of memory and stops the member for many seconds, and the next snapshot
-// enlarges the file again. Such a database is therefore left alone until the file is close to the quota.
+// Defragmentation copies the data in use, in transactions of 10,000 keys that are built in memory. For a large
+// database, this takes gigabytes of memory and blocks the member for many seconds. The next snapshot then enlarges the
+// file again. A large database is therefore not defragmented until the file is close to the quota.
 
 // Thresholds for the file size, as percentages of the quota.
 const (
 	followerDefragAbove = 50 // a follower defragments its database
 	leaderDefragAbove   = 75 // a leader transfers its leadership, or defragments if there is no other voter
-	largeDefragAbove    = 95 // replaces both thresholds if more than largeDatabase is in use
+	largeDefragAbove    = 95 // replaces both thresholds above if the used space exceeds largeDatabase
 	disarmBelow         = 90 // the leader disarms the alarm, because there is room for writes again
 )
 

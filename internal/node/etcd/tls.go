@@ -29,7 +29,7 @@ type tlsFiles struct {
 	keyPair, cas privateFile
 }
 
-// prepare updates the files for a new server, and returns its configuration.
+// prepare updates the files for a new server, and returns that server's TLS configuration.
 func (f *tlsFiles) prepare() (transport.TLSInfo, error) {
 	keyPair, cas := f.source.PEM()
 	err := errors.Join(f.keyPair.set(keyPair), f.cas.set(cas))

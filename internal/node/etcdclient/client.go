@@ -25,7 +25,7 @@ import (
 // A Client is an etcd client that stays on one healthy member. All calls go to that member, including
 // calls on ActiveConnection and maintenance calls that name an endpoint.
 type Client struct {
-	*clientv3.Client // never connects, because its interceptors divert every call to the current field
+	*clientv3.Client // never connects: its interceptors divert every call to the connection in Client.current
 
 	cfg       Config
 	endpoints []*endpoint

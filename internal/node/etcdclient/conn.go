@@ -64,7 +64,7 @@ func (c *Client) credentials() (credentials.TransportCredentials, error) {
 	return credentials.NewTLS(c.lastTLS.Load()), nil
 }
 
-// close makes all calls and streams fail with errAbandoned.
+// close closes the connection. All calls and streams on it then fail with errAbandoned.
 func (c *conn) close() {
 	c.endpoint.login.mu.Lock()
 	c.closed.Store(true)
@@ -73,7 +73,8 @@ func (c *conn) close() {
 	c.logins.Wait()
 }
 
-// translate replaces errors caused by close with errAbandoned, because clientv3 would not retry the original errors.
+// translate replaces any error with errAbandoned once the connection is closed. clientv3 retries errAbandoned, but
+// would not retry the original error.
 func (c *conn) translate(err error) error {
 	if err != nil && c.closed.Load() {
 		return errAbandoned

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 )
 
-// An endpoint is one of the configured addresses. It may lead to several members.
+// An endpoint is one of the configured addresses. Several members may be reachable through one endpoint.
 type endpoint struct {
 	name      string // as configured
 	address   string // host:port, or the path of a Unix socket
@@ -54,8 +54,8 @@ func (e *endpoint) dial(ctx context.Context) (net.Conn, error) {
 	return conn, err
 }
 
-// rotate puts a different address first on each call. net.Dialer would keep connecting to the first
-// address of a name, even if that member is unhealthy.
+// rotate reorders the addresses of a host name so that a different one is first on each call. Otherwise, net.Dialer
+// would keep connecting to the same address, even if the member there is unhealthy.
 func (e *endpoint) rotate(addresses []string) []string {
 	slices.Sort(addresses) // the DNS server may rotate them too
 	first := (e.dials.Add(1) - 1) % uint64(len(addresses))

@@ -18,9 +18,9 @@ const (
 	probeInterval = 250 * time.Millisecond
 	retryInterval = 100 * time.Millisecond
 
-	// Patience is how long a probe may take before the client searches for another member. It doubles
-	// whenever a late probe causes a failover, because the client's own load would delay the probes on any
-	// connection. It is reset once no probe has been late for calmPeriod.
+	// Patience is how long a probe may take before the client searches for another member. A probe may be late because
+	// of the client's own load, which would delay probes on any other connection too. Patience therefore doubles
+	// whenever a late probe causes a failover. It is reset once no probe has been late for calmPeriod.
 	minPatience, maxPatience = 250 * time.Millisecond, 4 * time.Second
 	calmPeriod               = 5 * time.Second
 
@@ -37,7 +37,7 @@ const (
 	minLeaderInterval, maxLeaderInterval = 500 * time.Millisecond, 30 * time.Second
 	leaderTimeout                        = 2 * time.Second
 
-	// drainTime is how long calls may continue on a healthy follower after the switch to the leader.
+	// drainTime is how long calls may continue on a healthy follower after the client has switched to the leader.
 	drainTime = time.Second
 )
 
@@ -108,8 +108,8 @@ func (c *Client) replace(old, next *conn) bool {
 	return replaced
 }
 
-// followLeader keeps the client connected to etcd's leader until ctx is cancelled. Repeated attempts within one Raft
-// term back off, because the leader may be unreachable, or so unreliable that the monitor method keeps abandoning it.
+// followLeader keeps the client connected to etcd's leader until ctx is cancelled. Within one Raft term, it backs off
+// between attempts, because the leader may be unreachable, or so unreliable that Client.monitor keeps abandoning it.
 func (c *Client) followLeader(ctx context.Context) {
 	var term, leader uint64
 	var interval time.Duration
@@ -154,8 +154,8 @@ func (c *Client) findLeader(ctx context.Context, current *conn) *conn {
 // An admitFunc decides whether a search accepts a new connection.
 type admitFunc func(*conn, context.Context) error
 
-// search keeps opening connections to all endpoints, and returns the first that admit accepts. It fails
-// when ctx is done or all endpoints have returned permanent errors.
+// search keeps opening connections to all endpoints, and returns the first connection that the admit function accepts.
+// It fails when ctx is done or all endpoints have returned permanent errors.
 func (c *Client) search(ctx context.Context, admit admitFunc) (*conn, error) {
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
@@ -192,7 +192,8 @@ type attemptResult struct {
 	err      error
 }
 
-// attempt tries one new connection to an endpoint, and closes it unless the search takes it.
+// attempt opens a new connection to an endpoint, checks it with admit, and sends the result to the search. It closes
+// the connection if the check fails or the search has already ended.
 func (c *Client) attempt(ctx context.Context, endpoint int, admit admitFunc, results chan<- attemptResult) {
 	conn, err := c.open(c.endpoints[endpoint])
 	if err == nil {

@@ -14,15 +14,16 @@ import (
 )
 
 const (
-	// loginRetryInterval is the backoff after etcd has rejected the password, which is expensive to check.
+	// loginRetryInterval is the backoff after etcd has rejected the password. Checking a password is expensive for
+	// etcd.
 	loginRetryInterval = time.Second
 
 	// slowLogin is how long a login may take before another connection starts its own.
 	slowLogin = 3 * time.Second
 )
 
-// A login holds the auth token that all calls to an endpoint share until etcd rejects it. clientv3 would
-// log in for each stream, and each lease renewal is a stream.
+// A login holds the auth token for an endpoint. All calls to that endpoint share the token until etcd rejects it. By
+// itself, clientv3 would log in for each stream, and each lease renewal opens a stream.
 type login struct {
 	mu   sync.Mutex
 	last *loginAttempt // nil if the next call has to log in
@@ -50,7 +51,8 @@ func (a *loginAttempt) usableBy(c *conn) bool {
 	}
 }
 
-// finish publishes the result of a login attempt. A successful attempt supersedes any that has started in the meantime.
+// finish publishes the result of login attempt a. If a succeeded, it becomes the current attempt, even if a newer
+// attempt started while a was running.
 func (l *login) finish(a *loginAttempt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -37,8 +37,8 @@ func (c *conn) readProbeKey(ctx context.Context, via grpc.ClientConnInterface) (
 	return etcdserverpb.NewKVClient(via).Range(ctx, &etcdserverpb.RangeRequest{Key: []byte(c.client.cfg.ProbeKey)})
 }
 
-// admit probes a new connection. It logs in only after the member has responded to a read without a token, because
-// other connections to the endpoint may have to wait for that login.
+// admit probes a new connection. Before it logs in, it checks that the member responds to a read without a token. Other
+// connections to the endpoint may have to wait for the login, so it must not go to an unresponsive member.
 func (c *conn) admit(ctx context.Context) error {
 	if c.client.cfg.Username != "" {
 		if _, err := c.readProbeKey(ctx, c.grpc); err != nil && !IsPermanent(err) && !rejectsToken(err.Error()) {
@@ -58,7 +58,7 @@ func (c *conn) admitReplacement(ctx context.Context) error {
 	return c.probe(ctx)
 }
 
-// admitLeader accepts a new connection only if it leads to a leader that responds promptly.
+// admitLeader accepts a new connection only if its member is the leader and responds promptly.
 func (c *conn) admitLeader(ctx context.Context) error {
 	if err := c.admit(ctx); err != nil {
 		return err

@@ -45,7 +45,7 @@ func callContext(r *http.Request) (context.Context, context.CancelFunc, error) {
 	return ctx, cancel, nil
 }
 
-// isPrintableASCII avoids decoding runes, because it scans a whole JWT for every request.
+// isPrintableASCII compares bytes instead of decoding runes. It must be fast: it scans a whole JWT for every request.
 func isPrintableASCII(s string) bool {
 	for _, c := range []byte(s) {
 		if c < ' ' || c > '~' {

@@ -32,9 +32,8 @@ func HostName(address string) string {
 	return strings.ToLower(strings.TrimSuffix(strings.Trim(address, "[]"), "."))
 }
 
-// isRebound reports whether the request reached a loopback address through an unknown host name. It
-// returns false with TLS, which defeats DNS rebinding because the node has no certificate for the page's
-// domain.
+// isRebound reports whether the request reached a loopback address through an unknown host name. It always returns
+// false for a TLS connection. TLS defeats DNS rebinding, because the node has no certificate for the page's domain.
 func (h Hosts) isRebound(r *http.Request) bool {
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	return ok && r.TLS == nil && local.IP.IsLoopback() && !h.Allow(r.Host)

@@ -14,9 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// Bounds on the wait preference in a Prefer header. With a shorter wait, a request could time out before
-// its call reaches the leader, no matter how often the client retries. No call waits longer than the upper
-// bound.
+// Bounds on the wait preference in a Prefer header. With a wait below the minimum, a request could time out before its
+// call reaches the leader, no matter how often the client retries. No call waits longer than the maximum.
 const (
 	minPreferredWait = 100 * time.Millisecond
 	maxPreferredWait = 366 * 24 * time.Hour
@@ -95,7 +94,8 @@ func (g *Gateway) callWithin(ctx context.Context, wait time.Duration, rpc string
 	if status.Code(err) != codes.Canceled || !errors.Is(context.Cause(ctx), errPreferredWaitOver) {
 		return response, err
 	}
-	if _, known := g.server().Leader(); !known { // the reason WAITING would make the client retry on a partitioned node
+	// Do not return WAITING without a leader: the client would retry on this node, which may be partitioned.
+	if _, known := g.server().Leader(); !known {
 		return nil, newStatus(codes.Unavailable, "NO_LEADER", "call", "no leader is known at this node", "send the same request to another node").Err()
 	}
 	return nil, newStatus(codes.Aborted, reasonWaiting,

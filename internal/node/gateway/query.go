@@ -17,8 +17,8 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// parseQuery fills req from the parameters of a URL. It also accepts kind=lock for kind=KIND_LOCK, the
-// name that protobuf expects.
+// parseQuery fills req from the parameters of a URL. It also accepts short kind names, such as kind=lock in place of
+// protobuf's kind=KIND_LOCK.
 func parseQuery(raw string, req proto.Message) error {
 	query, err := url.ParseQuery(raw)
 	if err != nil {
@@ -39,8 +39,8 @@ func parseQuery(raw string, req proto.Message) error {
 	return checkUTF8(req)
 }
 
-// checkUTF8 rejects a request that contains a string that is not valid UTF-8. Handlers rely on this check.
-// For requests that are decoded from JSON or protobuf, the decoder performs it.
+// checkUTF8 rejects a request if any of its strings is not valid UTF-8. Handlers rely on this check. The JSON and
+// protobuf decoders perform it themselves, so the requests that they decode do not need checkUTF8.
 func checkUTF8(req proto.Message) error {
 	_, err := proto.Marshal(req)
 	return askToCorrect(err)

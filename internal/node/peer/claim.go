@@ -34,9 +34,9 @@ func (m *Mux) recordClaim(c Claim) {
 	}
 }
 
-// recordEtcdClaim records a claim by the sender of an etcd request, and returns a reader that replays the request
-// from its start. This detects claims sooner, because etcd redials a missing member ten times per second,
-// whereas coordd's own polls are up to ten seconds apart.
+// recordEtcdClaim records a claim by the sender of an etcd request, and returns a reader that replays the request from
+// its start. etcd's requests reveal a claim sooner than coordd's own polls: etcd redials a missing member ten times per
+// second, whereas the polls are up to ten seconds apart.
 func (m *Mux) recordEtcdClaim(r io.Reader) io.Reader {
 	const maxHeaderBytes = 4 << 10
 	var consumed bytes.Buffer

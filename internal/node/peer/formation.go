@@ -208,7 +208,7 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 	}
 	err = f.Identity.createClusterID()
 	if errors.Is(err, errAdopted) {
-		return false, nil // the Mux has adopted another node's cluster id in the meantime
+		return false, nil // the Mux adopted another node's cluster id after the phase check above
 	}
 	return true, err
 }
@@ -224,9 +224,9 @@ func (r reply) formed() bool {
 	return r.err == nil && (r.info.Phase == PhaseDecided || r.info.Phase == PhaseMember)
 }
 
-// singleCluster reports whether r comes from a single-node cluster whose --join does not list this node. A node
-// that expects to form a cluster must not adopt such a cluster's id. The other node may still be reset when it
-// is restarted with --join, and the adopted cluster would then no longer exist.
+// singleCluster reports whether r comes from a single-node cluster whose --join does not list this node. A node that
+// expects to form a cluster must not adopt such a cluster's id. The other node may be reset later, when it is restarted
+// with --join, and the adopted cluster would then no longer exist.
 func (f *formation) singleCluster(r reply) bool {
 	single := len(r.info.Members) <= 1 && len(r.info.InitialMembers) <= 1
 	return f.Expect > 0 && r.formed() && single && !slices.Contains(r.info.Join, f.Address)
@@ -265,8 +265,9 @@ func (f *formation) adopt(replies []reply) (found bool, err error) {
 	return false, nil
 }
 
-// excludes reports whether r shows that this node's cluster has a configuration that does not include this node. It has
-// to check the member lists, because the cluster might have formed with this node while the replies were arriving.
+// excludes reports whether r shows that this node's cluster has formed without this node. It is not enough that the
+// cluster has a configuration, because the cluster might have formed with this node while the replies were arriving.
+// The member lists must therefore be checked too.
 func (f *formation) excludes(r reply) bool {
 	isSelf := func(m raftstore.Member) bool { return m.ID == f.Identity.NodeID() }
 	return r.formed() && r.info.ClusterID == f.Identity.ClusterID() &&
@@ -300,7 +301,8 @@ func (f *formation) problems(replies []reply) []string {
 	return problems
 }
 
-// problem checks one reply. twin is an earlier reply with the same node id, if there is one.
+// problem returns the reason why r prevents the cluster from forming, or "" if there is none. The twin parameter is an
+// earlier reply with the same node id, if there is one.
 func (f *formation) problem(r, twin reply) string {
 	cluster, phase := f.Identity.clusterAndPhase()
 	switch {

@@ -14,8 +14,8 @@ import (
 // This file detects nodes whose data directory is an old copy (invariant 8).
 
 const (
-	// lastSeenInterval is how often a node asks the members for their applied index. If a node loses only the entries
-	// that it applied within the last interval, the others may not notice.
+	// lastSeenInterval is how often a node asks the members for their applied index. The other nodes may therefore fail
+	// to notice a data loss that is limited to the entries applied within the last interval.
 	lastSeenInterval = 10 * time.Second
 	lastSeenTimeout  = 2 * time.Second
 

@@ -17,19 +17,19 @@ import (
 //
 //   - The port refuses a connection right after it has accepted one, so the process has exited. If the port has
 //     never accepted a connection, a firewall may be the cause instead.
-//   - A majority of the members can reach this follower, but not the leader. With fewer, the two sides of a
-//     broken link would depose each other forever.
+//   - A majority of the members can reach this follower, but cannot reach the leader. If a minority were
+//     enough, the two sides of a broken link would depose each other forever.
 //
 // A follower that cannot reach the leader reports that it has no leader, so that its clients move to other nodes.
 
 const (
-	// probeInterval is how long a follower keeps a probe's connection open, so that the operating system
-	// reports the leader's exit at once. It is also the timeout for connecting.
+	// probeInterval is how long a follower keeps a probe's connection open. While it is open, the operating system
+	// reports the leader's exit at once. probeInterval is also the timeout for connecting.
 	probeInterval = time.Second
 
-	// If probes end early, the backoff between them doubles from minProbeBackoff to maxProbeBackoff. The port
-	// of an exiting process can still accept a few connections, and releases up to 0.3.0 close each probe's
-	// connection immediately.
+	// If probes end early, the backoff between them doubles from minProbeBackoff to maxProbeBackoff. There are two
+	// causes: the port of an exiting process can still accept a few connections, and coordd 0.3.0 and earlier close
+	// each probe's connection immediately.
 	minProbeBackoff = 2 * time.Millisecond
 	maxProbeBackoff = 250 * time.Millisecond
 
@@ -68,7 +68,8 @@ func (m *Mux) ReplaceLostLeaders(ctx context.Context, engine Leadership) {
 	}
 }
 
-// setUnreachable publishes the term whose leader is unreachable, or 0 for none. It reports whether the value changed.
+// setUnreachable publishes that the leader of the given term is unreachable. A term of 0 clears that status. It reports
+// whether the published value has changed.
 func (m *Mux) setUnreachable(engine Leadership, term uint64) bool {
 	engine.SetUnreachable(term)
 	return m.unreachableTerm.Swap(term) != term

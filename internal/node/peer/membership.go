@@ -47,8 +47,9 @@ func (m *Mux) AwaitMembership(ctx context.Context, waiting func(joinCommand stri
 }
 
 // findMembership queries each known address once. It prefers the response of the node that decided the initial
-// configuration, because the other members may be running but lack the quorum to let this node join. If ok is
-// false, found holds a configuration that does not include this node, if any node reported one.
+// configuration, because the other members may be running but lack the quorum to let this node join. If no response
+// lists this node as a member, ok is false. In that case, found holds a configuration that another node reported, if
+// any.
 func (m *Mux) findMembership(ctx context.Context) (found Membership, ok bool) {
 	ctx, cancel := m.withTimeout(ctx, roundTimeout)
 	defer cancel()
@@ -143,8 +144,8 @@ func (m *Mux) ContactLeader(ctx context.Context) {
 // latest response. A node that was removed while it was down cannot learn of its removal from the log.
 func (m *Mux) Removed() bool { return m.removed.Load() }
 
-// conflictTimeout limits FindConflicts. It is long enough for a slow DNS lookup, because the first round
-// decides whether the node serves clients, and runs before any setup time has been measured.
+// conflictTimeout limits FindConflicts. It must allow for a slow DNS lookup: the first round of queries runs before any
+// connection setup time has been measured, and its result decides whether the node serves clients.
 const conflictTimeout = 8 * time.Second
 
 // A Conflict describes a node in the join list that should be in the same cluster as this node, but is not.
@@ -208,8 +209,9 @@ func (m *Mux) findConflict(ctx context.Context, address string) (*Conflict, erro
 	info, err := m.fetchInfo(ctx, handshakeRequest{Purpose: purposeInfo}, address)
 	var refused *RefusedError
 	if errors.As(err, &refused) && refused.code == refusedSameNode {
-		// Only the first release of coordd rejects this request from a node that has the same id. The rejection
-		// therefore did not come from this process, so the other node must be a copy.
+		// Only the first release of coordd rejects this request from a node that has the same id. This process would
+		// have accepted the request, so the responder must be another process that runs on a copy of the data
+		// directory.
 		return &Conflict{Address: address, Kind: ConflictCopy}, nil
 	}
 	if err != nil {

@@ -183,9 +183,9 @@ func (m *Mux) accept() {
 	}
 }
 
-// startHandshake handles an inbound connection in a new goroutine. It closes the connection instead if there
-// are already MaxConns connections, or if half that many are still in their handshake. Hosts that connect and
-// send nothing can therefore lock members out only until the handshake times out.
+// startHandshake handles an inbound connection in a new goroutine. It closes the connection instead if there are
+// already MaxConns connections, or if half that many are still in their handshake. Hosts that connect and send nothing
+// can fill the handshake slots and lock members out, but only until their handshakes time out.
 func (m *Mux) startHandshake(conn net.Conn) {
 	m.mu.Lock()
 	if m.closed || len(m.conns) >= m.cfg.MaxConns || m.pending >= (m.cfg.MaxConns+1)/2 {

@@ -148,7 +148,7 @@ func (m *Mux) askAll(ctx context.Context, members []raftstore.Member, received f
 		asking.Go(func() {
 			req := m.newRequest(purposeInfo, member.ID)
 			if member.ID == "" {
-				req.Cluster = "" // otherwise a fresh node there would adopt this cluster id, which may be stale
+				req.Cluster = "" // otherwise a fresh node at that address would adopt this possibly stale cluster id
 			}
 			info, err := m.fetchInfo(ctx, req, member.Address)
 			if err != nil || member.ID == "" && info.ClusterID != m.cfg.Identity.ClusterID() {

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// This file measures how long it takes to connect to other nodes, including the DNS lookup and the
-// handshakes. Timeouts must be short, so that nodes reconnect soon after a partition, but a fixed short
-// timeout would prevent all connections where setup is slow.
+// This file measures how long it takes to connect to other nodes, including the DNS lookup and the handshakes. Timeouts
+// must be short, so that nodes reconnect soon after a partition. They cannot be constant, however: on a network where
+// connection setup is slow, a short timeout would make every connection fail.
 
 const (
 	// maxSetupTime is the longest connection setup that a node can adapt to.
@@ -81,7 +81,7 @@ func (m *Mux) measureSetup(address string) {
 	delete(m.measuring, address)
 }
 
-// contextUntil returns a context with a timeout that is also cancelled when stop is closed.
+// contextUntil returns a context that is cancelled when the timeout expires or the stop channel is closed.
 func contextUntil(stop <-chan struct{}, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	var watching sync.WaitGroup

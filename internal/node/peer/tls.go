@@ -64,8 +64,8 @@ func notTLS(err error) bool {
 }
 
 // validForServers reports whether a certificate that was verified for client authentication also allows server
-// authentication. Client certificates do not, so a client cannot impersonate a node even if the same CA signs
-// both kinds.
+// authentication. The certificates of coordd's clients do not allow it, so a client cannot impersonate a node even if
+// the same CA signs both kinds of certificate.
 func validForServers(chains [][]*x509.Certificate) bool {
 	clientOnly := func(c *x509.Certificate) bool {
 		anyUsage := len(c.ExtKeyUsage) == 0 && c.IsCA
@@ -156,14 +156,15 @@ func (m *Mux) checkEtcdCert(conn net.Conn, cert *peerCert) error {
 	return errors.New(text)
 }
 
-// findMember checks that a connection comes from a member, and returns the first member that satisfies
-// the matches function. The check requires TLS and a member list. If TLS is disabled or this node has
-// not yet learned the members, findMember accepts the connection without returning a member.
+// findMember checks that a connection comes from a member, and returns the first member that satisfies the matches
+// function. The check requires TLS and a member list. If TLS is disabled or this node has never learned the members,
+// findMember accepts the connection without returning a member. A member that has not loaded its list yet rejects the
+// connection.
 //
-// This node's member list might be stale. For example, the current leader might have joined while this
-// node was down. If this node rejected that leader, it would never receive the new list. Before
-// rejecting a connection, findMember therefore asks the known members for their lists. Their responses
-// can be trusted because they are authenticated with TLS.
+// This node's member list might be stale. For example, the current leader might have joined while this node was down.
+// If this node rejected that leader, it would never receive the new list. Before rejecting a connection, findMember
+// therefore asks the known members for their lists. Their responses can be trusted because they are authenticated with
+// TLS.
 func (m *Mux) findMember(cert *peerCert, matches func(raftstore.Member) bool) (member raftstore.Member, code responseCode, text string) {
 	if cert == nil {
 		return member, accepted, ""

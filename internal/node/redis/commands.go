@@ -8,8 +8,8 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// A handler either executes a command and writes its reply, or returns an error and writes nothing. args does
-// not include the command name. ctx is cancelled when the connection closes.
+// A handler either executes a command and writes its reply, or returns an error and writes nothing. The arguments do
+// not include the command name. The context is cancelled when the connection closes.
 type handler func(c *conn, ctx context.Context, args []string) error
 
 // An access specifies who may send a command, and what COMMAND reports about the command's keys.

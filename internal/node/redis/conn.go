@@ -221,9 +221,10 @@ func (c *conn) flush() error {
 
 // flushGrant is like flush, but for a reply that grants a lock. It fails if the client has disconnected (rule R6).
 //
-// A closed connection looks the same as a half-closed one until the client's host responds to some data with a
-// TCP reset. A reset after the whole reply would not show whether the client had read it, so flushGrant first
-// sends only one byte, and waits for a reset.
+// A closed connection looks the same as a half-closed one until the client's host responds to some data with a TCP
+// reset. If the reset came after the whole reply was sent, it would be unclear whether the client had read the reply.
+// If the client has closed its sending side, flushGrant therefore sends only one byte at first, and waits briefly for a
+// reset.
 func (c *conn) flushGrant() error {
 	if !c.mayHaveLeft.Swap(false) {
 		return c.flush()

@@ -88,7 +88,7 @@ func (c *conn) evalSHA(ctx context.Context, args []string) error {
 	return c.runScript(ctx, s, keys, argv)
 }
 
-// splitScriptArguments returns the KEYS and ARGV of a script. args begins with the number of keys.
+// splitScriptArguments returns the KEYS and ARGV of a script. The first element of args is the number of keys.
 func splitScriptArguments(args []string) (keys, argv []string, err error) {
 	n, ok := resp.ParseInt(args[0])
 	switch args = args[1:]; {

@@ -16,8 +16,8 @@ type step struct {
 	reply func([]keyop.Key)
 }
 
-// execute runs an op on the cluster. op.Names are the keys as the client sent them, and may contain duplicates.
-// execute calls reply with one result per name. Inside a transaction, it only records the step for EXEC.
+// execute runs an op on the cluster, and calls reply with one result per name. The names in op.Names are the keys as
+// the client sent them, and may contain duplicates. Inside a transaction, execute only records the step for EXEC.
 func (c *conn) execute(ctx context.Context, op keyop.Op, reply func([]keyop.Key)) error {
 	if len(op.Names) > keyop.MaxKeys {
 		return c.tooLarge(errTooManyKeys)
@@ -54,7 +54,7 @@ func (c *conn) runStep(ctx context.Context, s step) error {
 	})
 }
 
-// tooLarge records a size limit rejection in the metrics, and returns reply.
+// tooLarge records in the metrics that a command exceeded a size limit, and returns the given reply.
 func (c *conn) tooLarge(reply errorReply) error {
 	c.port.metrics.Refusals.Add(telemetry.LimitSize, 1)
 	return reply

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// maxLabel is the length in bytes to which a connection's name, library name and library version are truncated.
+	// maxLabel is the maximum length in bytes of a connection's name, library name and library version. Longer values
+	// are truncated.
 	maxLabel = 256
 
 	// masterChangedChannel is the channel to which StackExchange.Redis subscribes on connecting.
@@ -185,8 +186,8 @@ func (c *conn) clientCommand(_ context.Context, args []string) error {
 	return nil
 }
 
-// setLabel validates value and stores it in one of the fields that describe the connection. what is the field's
-// name in error messages.
+// setLabel validates value and stores it in one of the fields that describe the connection. Error messages refer to the
+// field by the name given in the what parameter.
 func (c *conn) setLabel(field *string, what, value string) error {
 	value, err := label(what, value)
 	if err != nil {

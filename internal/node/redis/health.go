@@ -11,13 +11,20 @@ import (
 // The intervals for rule R19.
 const (
 	monitorInterval = 250 * time.Millisecond
-	failAfter       = time.Second     // when an unready node counts as unavailable; longer than a typical election
-	dismissAfter    = 2 * time.Second // when an unready node closes connections; equals a command's wait for a leader
-	loginInterval   = time.Second     // interval between credential checks, and a client's time to reauthenticate
+
+	// failAfter is how long a node must be unready to count as unavailable. It is longer than a typical election.
+	failAfter = time.Second
+
+	// dismissAfter is how long a node must be unready before it closes its connections. It equals the time that a
+	// command waits for a leader.
+	dismissAfter = 2 * time.Second
+
+	// loginInterval is the interval between credential checks. It is also how long a client has to reauthenticate.
+	loginInterval = time.Second
 )
 
-// unavailable returns the reason why the node is unavailable, if it has been unavailable for at least failAfter.
-// Otherwise, it returns nil.
+// unavailable returns the reason why the node is not ready, if it has been unready for at least failAfter. Otherwise,
+// it returns nil.
 func (p *Port) unavailable() error {
 	if !p.failing.Load() {
 		return nil
@@ -58,8 +65,9 @@ func (p *Port) monitor(ctx context.Context) {
 	}
 }
 
-// dismissLapsed returns the connections whose credentials are no longer valid. before is the result of the previous
-// call. A connection that is in both sets has had time to reauthenticate, so dismissLapsed closes it.
+// dismissLapsed returns the set of connections whose credentials are no longer valid. The caller passes in the set that
+// the previous call returned. A connection that is in both sets has had time to reauthenticate, so dismissLapsed closes
+// it.
 func (p *Port) dismissLapsed(before map[*conn]bool) map[*conn]bool {
 	lapsed := make(map[*conn]bool)
 	for _, c := range p.conns.all() {

@@ -87,7 +87,8 @@ func (t *commandTable) named(names []string) (commands []*command) {
 	return commands
 }
 
-// describe returns the flags of a command, and the positions of its first and last key. -1 is the last argument.
+// describe returns the flags of a command, and the positions of its first and last key. Position -1 means the last
+// argument.
 func (a access) describe() (flags []string, first, last int64) {
 	switch a {
 	case anybody:

@@ -33,8 +33,9 @@ func (c *conn) mget(ctx context.Context, args []string) error {
 	})
 }
 
-// exists implements EXISTS key [key ...]. Like the TTL command, it uses MatchNothing. The reply does not tell a client
-// that it holds the lock, so the command must not prevent an acquisition from being undone (rule R6).
+// exists implements EXISTS key [key ...]. Like the TTL command, it uses MatchNothing, so that it does not prevent an
+// acquisition from being undone (rule R6). Undoing is still safe, because the reply does not tell a client that it
+// holds the lock.
 func (c *conn) exists(ctx context.Context, args []string) error {
 	return c.execute(ctx, keyop.Op{Verb: keyop.Read, Names: args, Match: keyop.MatchNothing}, func(results []keyop.Key) {
 		var held int64

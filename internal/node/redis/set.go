@@ -115,11 +115,11 @@ func (c *conn) set(ctx context.Context, args []string) error {
 		case k.Applied && o.condition != "NX":
 			c.out.Bulk(op.Compare)
 		case o.condition == "XX" && k.Holder == keyop.HolderKey && k.Value != op.Compare:
-			c.out.Error(string(errOtherValue)) // nil would mean that the key does not exist
+			c.out.Error(string(errOtherValue)) // a nil reply would mean that the key does not exist
 		case k.Applied, !o.get, o.condition == "XX":
 			c.out.Nil()
 		case o.condition == "NX":
-			c.out.Bulk(k.Value) // never nil, which would tell the client that it has the lock
+			c.out.Bulk(k.Value) // never reply with nil, which would tell the client that it has the lock
 		default:
 			c.writeValue(k)
 		}

@@ -34,7 +34,7 @@ type queuedCommand struct {
 // A watch records the state of a key at the time of WATCH.
 type watch struct {
 	name    string    // includes the database prefix
-	key     keyop.Key // its Value is the stamp
+	key     keyop.Key // its Value holds the stamp, which changes whenever the key does
 	failed  bool      // WATCH got an error
 	several bool      // other keys are watched too
 }

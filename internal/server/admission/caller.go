@@ -30,7 +30,7 @@ const (
 	mappingKey       = "coordd-mapping"     // see Caller.mapping
 	certificateKey   = "coordd-certificate" // see Caller.rawCertificate
 	nodeKey          = "coordd-node"        // the node that forwards the call
-	ownCallKey       = "coordd-own-call"    // set if that node makes the call itself, for its Redis clients
+	ownCallKey       = "coordd-own-call"    // set if that node is the caller, on behalf of its Redis clients
 	authorizationKey = "authorization"
 )
 
@@ -111,8 +111,8 @@ func BindSecret(ctx context.Context, secret machine.Secret) machine.Secret {
 	return machine.Secret(sum[:len(secret)])
 }
 
-// identify determines the caller from the client's token or certificate, or from the metadata of a forwarded call.
-// The known result is false if the client has no credentials.
+// identify determines the caller from the client's token or certificate, or from the metadata of a forwarded call. It
+// returns known = false if the client has no credentials.
 func (c *Controller) identify(ctx context.Context) (caller *Caller, known bool, err error) {
 	caller = &Caller{}
 	p, _ := peer.FromContext(ctx)
@@ -144,8 +144,8 @@ func (c *Controller) identify(ctx context.Context) (caller *Caller, known bool, 
 	return caller, err == nil, err
 }
 
-// identifyForwarded reads the caller from the metadata that the forwarding node set. It rejects a principal that
-// this node does not know, so the stricter file applies if the nodes' credentials files differ.
+// identifyForwarded reads the caller from the metadata that the forwarding node set. It rejects a principal that this
+// node does not know. If the two nodes have different credentials files, the stricter one therefore applies.
 func (c *Controller) identifyForwarded(ctx context.Context, caller *Caller) error {
 	value := func(key string) string {
 		v := metadata.ValueFromIncomingContext(ctx, key)

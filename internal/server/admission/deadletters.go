@@ -10,10 +10,10 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// A receiver that must acknowledge its elements can also fail them, which can move them to the dead-letter channel.
-// The receiver therefore needs permission to acquire the dead-letter channel too. So does a caller that replaces the
-// retry policy. The name of the dead-letter channel is read from the policy at the time of the call. Later changes
-// to the policy or the permissions do not affect the call.
+// A receiver that must acknowledge its elements can also report them as failed, which may move them to the dead-letter
+// channel. Such a receiver therefore also needs permission to acquire the dead-letter channel. A caller that replaces
+// the retry policy needs the same permission. The name of the dead-letter channel is read from the policy at the time
+// of the call. Later changes to the policy or the permissions do not affect the call.
 
 // appendDeadLetter appends the permission to acquire the given channel's dead-letter channel, if it has one.
 func (c *Controller) appendDeadLetter(to []Permission, channel string) []Permission {

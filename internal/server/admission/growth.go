@@ -17,8 +17,8 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// This file rejects ops that would grow the state, before they reach the log. An op is rejected if the nodes
-// have no room for it, or if the state machine would reject it anyway for exceeding a quota.
+// This file checks ops that would grow the state before those ops reach the log. An op is rejected if the nodes have no
+// room for it, or if the state machine would reject it anyway for exceeding a quota.
 
 // largePayload is the payload size at which checking an op's quota in advance becomes cheaper than
 // replicating the op.
@@ -138,7 +138,7 @@ func (c *Controller) LimitError(caller *Caller, action string, o *protocol.Outco
 	return capacityError(action, why.Cause.Error(), why.Hint+retry, u)
 }
 
-// exceededQuota returns the quota that caused an outcome, if any.
+// exceededQuota reports whether an op was rejected for exceeding a quota. If so, it returns that quota's usage.
 func (c *Controller) exceededQuota(caller *Caller, o *protocol.Outcome) (quota.Usage, bool) {
 	resource := quota.MapBytes
 	switch o.Value {

@@ -31,7 +31,7 @@ type MethodRule struct {
 	permissionsFor func(req any) []Permission // returns what one request requires; an empty result forbids the call
 	opensSession   bool                       // the audit log records the new session
 	awaitsLeader   bool                       // has a separate quota, because each program keeps one such call open
-	alwaysAudited  bool                       // audited although it needs no admin permission, as an operator's change
+	alwaysAudited  bool                       // an operator's change, so audited even without an admin permission
 	neverLimited   bool                       // exempt from quotas, like renewals, releases and health checks (rule H1)
 }
 
@@ -129,7 +129,8 @@ func resource(k core.Kind, name string) rights.Resource {
 	return rights.Resource{Kind: rights.Kind(k), Name: protocol.Clip(name, core.MaxName)}
 }
 
-// withPrefix returns all objects of a kind, or of all kinds, whose names begin with prefix.
+// withPrefix returns the Resource for all objects of kind k whose names begin with prefix. An unspecified kind means
+// all kinds.
 func withPrefix(k coordv1.Kind, prefix string) rights.Resource {
 	if k == coordv1.Kind_KIND_UNSPECIFIED {
 		return rights.Resource{Kind: rights.AnyKind, Name: protocol.Clip(prefix, core.MaxName), Prefix: true}
@@ -276,7 +277,7 @@ func lockPermissions(r *coordv1.LockRequest) []Permission {
 }
 
 // awaitSignalPermissions requires permission on the condition variable, and on the lock that the caller reacquires
-// when it is signalled.
+// after being signalled.
 func awaitSignalPermissions(r *coordv1.AwaitSignalRequest) []Permission {
 	return []Permission{
 		{rights.Acquire, resource(core.Cond, r.GetName())},
@@ -302,14 +303,14 @@ func searchSessionsPermissions(r *coordv1.SearchSessionsRequest) []Permission {
 	return []Permission{{rights.Read, rights.All(rights.Session)}}
 }
 
-// A listRequest asks for the objects of a kind, or of all kinds, whose names begin with a prefix.
+// A listRequest asks for the objects whose names begin with a prefix. It may be restricted to one kind of object.
 type listRequest interface {
 	GetKind() coordv1.Kind
 	GetPrefix() string
 }
 
-// listPermissions requires permission on every object that the list could contain. Omitting forbidden objects would
-// not hide them, because page tokens and page sizes would still reveal them.
+// listPermissions requires permission on every object that the list could contain. Filtering forbidden objects out of
+// the list would not be enough, because page tokens and page sizes would still reveal those objects.
 func listPermissions(r listRequest) []Permission {
 	return []Permission{{rights.Read, withPrefix(r.GetKind(), r.GetPrefix())}}
 }

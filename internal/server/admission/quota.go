@@ -91,7 +91,7 @@ func (u *nodeUsage) refill(now time.Time) {
 	u.asOf = now
 }
 
-// idle reports whether the usage equals that of a new client, so that it can be removed.
+// idle reports whether the usage equals that of a new client. An idle entry can be removed from the table.
 func (u *nodeUsage) idle(now time.Time) bool {
 	if u.open != [numUsageKinds]int{} {
 		return false

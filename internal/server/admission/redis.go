@@ -16,8 +16,9 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// This file admits Redis commands (rule R12). Permissions are checked not only by the leader but also by the node that
-// the Redis client is connected to, because that node sends many clients' commands to the leader in one session.
+// This file implements admission control for Redis commands (rule R12). The node that a Redis client is connected to
+// sends the commands of many clients to the leader in one session. That node therefore checks permissions too, in
+// addition to the leader.
 
 // defaultUser is the user name of a Redis client that does not specify one.
 const defaultUser = "default"
@@ -119,7 +120,8 @@ func (c *Controller) missingKeyPermission(caller *Caller, v rights.Verb, names, 
 		if key == names[i] {
 			continue
 		}
-		whole := rights.Resource{Kind: rights.Kind(core.Lock), Name: key} // the resource function would truncate the key
+		// Do not call the resource function here, because it would truncate the key.
+		whole := rights.Resource{Kind: rights.Kind(core.Lock), Name: key}
 		if ok, _ := c.cfg.Rights.Authorize(caller.Principal(), v, whole); !ok {
 			return &permissions[i], fmt.Sprintf("the rules for %s do not allow %s on the full key of %s", caller.Principal(), v, permissions[i].on)
 		}
@@ -128,7 +130,8 @@ func (c *Controller) missingKeyPermission(caller *Caller, v rights.Verb, names, 
 }
 
 // RecordKeyOp audits an admitted op and its result. It returns an error if the op was rejected because a key belongs
-// to another principal. index is that of the log entry that changed keys, or 0.
+// to another principal. The index parameter identifies the log entry that changed keys, or is 0 if there is
+// none.
 func (c *Controller) RecordKeyOp(caller *Caller, method string, op *keyop.Op, r keyop.Result, index uint64) error {
 	if r.Status == keyop.Forbidden {
 		needed := keyPermissions(rights.Admin, op.Names)
@@ -150,8 +153,9 @@ func (c *Controller) RecordKeyOp(caller *Caller, method string, op *keyop.Op, r 
 	return nil
 }
 
-// keyVerb returns the verb that an op requires. A read that checks whether the client holds the key requires Acquire
-// rather than Read, because any client that may acquire a lock can also see who holds it.
+// keyVerb returns the verb that an op requires. A read that only checks whether the client holds the key requires
+// Acquire rather than Read. This reveals nothing new, because any client that may acquire a lock can also see who holds
+// it.
 func keyVerb(op *keyop.Op) rights.Verb {
 	if op.Verb == keyop.Read && op.Match != keyop.MatchValue && op.Match != keyop.MatchPrefix {
 		return rights.Read
@@ -168,7 +172,7 @@ func keyPermissions(v rights.Verb, names []string) []Permission {
 }
 
 // WithNodeCaller returns a context for the calls that this node makes on behalf of a principal's Redis clients. Only
-// such calls may contain key ops. address is that of the originating client, or "".
+// such calls may contain key ops. The address parameter is the originating client's address, or "".
 func WithNodeCaller(ctx context.Context, principal, address, nodeID string) context.Context {
 	return context.WithValue(ctx, callerKey{}, &Caller{identity: rights.Identity{Principal: principal}, address: address, via: nodeID, isNode: true})
 }

@@ -9,9 +9,9 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// admitWatch returns an error if the nodes have no room for another watch. Followers run this check too,
-// because a follower retains the buffers of a watch whose client has stopped reading, even after a leader
-// change.
+// admitWatch returns an error if the nodes have no room for another watch. Followers run this check too, because
+// forwarding a watch also uses memory. If the client stops reading, the follower keeps the watch's buffers, even after
+// a leader change.
 func (s *Stream) admitWatch(req *coordv1.WatchRequest) error {
 	c := s.controller
 	if s.forwarding {

@@ -21,7 +21,7 @@ import (
 const (
 	maxErrorBytes   = 6 << 10 // encoded message plus details; leaves room for trailers from gRPC and proxies
 	maxMessageBytes = 1 << 10 // the encoded message alone; the details contain a second copy
-	maxPartBytes    = 512     // the action in an ErrorInfo, and separately the hint
+	maxPartBytes    = 512     // applies separately to an ErrorInfo's action and its hint
 	maxNodesBytes   = 1 << 10 // address list in an ErrorInfo
 	slotRangeBytes  = 8       // size of a typical encoded SlotRange
 )

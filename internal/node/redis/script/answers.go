@@ -4,8 +4,8 @@ import "coordd.dev/internal/core/keyop"
 
 // This file computes a script's reply from the per-key results of its op. There is always at least one key.
 
-// either returns a function that replies with the yes argument if the op was applied to all keys, and with the no
-// argument otherwise.
+// either returns a function that chooses between two replies: the first if the op was applied to all keys, and the
+// second otherwise.
 func either(yes, no Reply) func([]keyop.Key) Reply {
 	return func(keys []keyop.Key) Reply {
 		if numApplied(keys) == len(keys) {
@@ -57,8 +57,8 @@ func pttlOrMinusThree(keys []keyop.Key) Reply {
 	return integer(pttl(keys[0]))
 }
 
-// shortestTTL replies with the shortest positive PTTL, or 0 if there is none. If any key does not match, it
-// replies with the no argument instead.
+// shortestTTL replies with the shortest positive PTTL, or 0 if there is none. If any key does not match, it uses the
+// given reply instead.
 func shortestTTL(no Reply) func([]keyop.Key) Reply {
 	return func(keys []keyop.Key) Reply {
 		var shortest int64
@@ -74,7 +74,7 @@ func shortestTTL(no Reply) func([]keyop.Key) Reply {
 	}
 }
 
-// valueAndPTTL replies with a key's value and PTTL, or with absent if the key does not exist.
+// valueAndPTTL replies with a key's value and PTTL. If the key does not exist, it uses the given reply instead.
 func valueAndPTTL(absent Reply) func([]keyop.Key) Reply {
 	return func(keys []keyop.Key) Reply {
 		if keys[0].Holder == keyop.HolderNone {

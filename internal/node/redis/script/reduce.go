@@ -110,7 +110,7 @@ func (r *renamer) variable() {
 	}
 }
 
-// nest increments the nesting depth until the caller calls leave.
+// nest increments the nesting depth, and returns a function that decrements it again.
 func (r *renamer) nest() (leave func()) {
 	if r.depth++; r.depth > maxDepth {
 		r.fail()
