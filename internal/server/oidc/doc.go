@@ -9,10 +9,10 @@
 //     token decides which issuer it belongs to.
 //  3. A key stays valid until a successful fetch omits it, even across restarts. An issuer outage therefore
 //     does not affect the tokens that have already been issued.
-//  4. Tokens trigger at most one fetch per source every 10 seconds.
-//  5. A token that no known key verifies is rejected only if the keys were fetched after the token was
-//     signed. Otherwise the issuer might have rotated its key, so the error is [ErrUnavailable]. The same
-//     applies to a pod's token with an unknown "iss" value, because the API server can change its issuer.
+//  4. Every 10 seconds, unknown key IDs trigger at most one fetch per source. Invalid signatures and unknown
+//     Kubernetes issuers together trigger at most one more.
+//  5. A token with an unknown key ID is rejected only if the keys were fetched after the token was
+//     signed. Otherwise the issuer might have rotated its key, so the error is [ErrUnavailable].
 //  6. Tokens are never stored, logged or included in errors.
 //  7. A Kubernetes source accepts only "iss" values that its API server has advertised to this node. A
 //     previous value stays valid for the tokens issued until an hour after the change, even across restarts.

@@ -25,7 +25,7 @@ const (
 	refreshInterval = 5 * time.Minute
 	fetchTimeout    = 30 * time.Second
 
-	// minFetchInterval is the minimum time between two fetches that are triggered by incoming tokens. It is also
+	// minFetchInterval is the minimum time between two fetches that tokens trigger for the same reason. It is also
 	// the refresh interval after a failed fetch, and for keys in local files.
 	minFetchInterval = 10 * time.Second
 
@@ -146,10 +146,20 @@ type keyCache struct {
 	fetchedOnce bool // a fetch has succeeded since the node started; used only by the run goroutine
 
 	mu        sync.Mutex
-	pending   *fetch    // nil between fetches
-	triggered time.Time // when a token last triggered a fetch
-	err       error     // error from the last fetch
+	pending   *fetch                     // nil between fetches
+	triggered [numFetchReasons]time.Time // when a token last triggered a fetch for each reason
+	err       error                      // error from the last fetch
 }
+
+// A fetchReason is the reason why a token triggers a fetch. Each reason has its own rate limit, so that a
+// misconfigured client does not delay the discovery of a rotated key.
+type fetchReason int
+
+const (
+	newKey   fetchReason = iota // the token's key ID is unknown
+	mismatch                    // the token's signature or Kubernetes issuer does not match the known one
+	numFetchReasons
+)
 
 type fetch struct {
 	started time.Time
@@ -166,11 +176,11 @@ func (f *fetch) wait() {
 
 // trigger starts a fetch if the rate limit allows it, and returns the pending fetch or nil. Periodic
 // refreshes do not count against the limit, so they cannot delay the discovery of a rotated key.
-func (c *keyCache) trigger() *fetch {
+func (c *keyCache) trigger(reason fetchReason) *fetch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pending == nil && time.Since(c.triggered) >= minFetchInterval {
-		c.triggered = time.Now()
+	if c.pending == nil && time.Since(c.triggered[reason]) >= minFetchInterval {
+		c.triggered[reason] = time.Now()
 		c.begin()
 	}
 	return c.pending
@@ -195,10 +205,12 @@ func (c *keyCache) run(ctx context.Context) {
 			if c.pending == nil {
 				c.begin()
 			}
-			// Unlike periodic refreshes, retries count against the rate limit, to reduce the load on a failing
+			// Unlike periodic refreshes, retries count against the rate limits, to reduce the load on a failing
 			// issuer.
 			if c.err != nil {
-				c.triggered = time.Now()
+				for reason := range c.triggered {
+					c.triggered[reason] = time.Now()
+				}
 			}
 			c.mu.Unlock()
 		case <-ctx.Done():

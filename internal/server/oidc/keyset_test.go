@@ -112,10 +112,26 @@ func TestKeyIsReplacedUnderTheSameID(t *testing.T) {
 
 		time.Sleep(time.Second)
 		f.publish(strings.Replace(string(next.JWKS()), next.Key().KeyID, key.KeyID, 1))
-		f.want(token, unavailable) // the rate limit delays the fetch, so the client must retry
+		f.want(token, "signature is invalid") // the rate limit delays the fetch
 		time.Sleep(9 * time.Second)
 		f.want(token, accepted)
 		f.want(old, "signature is invalid")
+	})
+}
+
+func TestBadTokensDoNotDelayKeyRotation(t *testing.T) {
+	inPod(t, func(_ *testing.T, f *fixture) {
+		f.start()
+		next := oidctest.New(f.URL)
+		wrongKey := next.Key()
+		wrongKey.KeyID = f.Key().KeyID
+		for range 3 {
+			time.Sleep(time.Second)
+			f.want(f.TokenWithKey(wrongKey, subject, time.Hour, nil), "signature is invalid")
+			f.want(f.Token(subject, time.Hour, oidctest.Claims{"iss": "https://other.invalid"}), unlisted)
+		}
+		f.publish(string(next.JWKS()))
+		f.want(next.Token(subject, time.Hour, nil), accepted)
 	})
 }
 
@@ -219,7 +235,7 @@ func TestSlowFetchDoesNotDelayValidTokens(t *testing.T) {
 	inPod(t, func(t *testing.T, f *fixture) {
 		f.start()
 		f.handle(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-		f.want(f.Token(subject, time.Hour, oidctest.Claims{"iss": "https://new.invalid"}), unavailable)
+		f.want(f.Token(subject, time.Hour, oidctest.Claims{"iss": "https://new.invalid"}), unlisted)
 		start := time.Now()
 		if f.want(f.token(), accepted); time.Since(start) > 0 {
 			t.Errorf("a valid token waited %v", time.Since(start))

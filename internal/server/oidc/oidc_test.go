@@ -289,10 +289,6 @@ func TestKubernetes(t *testing.T) {
 		f.Down.Store(true)
 		f.start()
 		f.want(f.token(), accepted)
-		otherIssuer := f.Token(subject, time.Hour, oidctest.Claims{"iss": "https://issuer"})
-		f.want(otherIssuer, unavailable) // the API server might have changed its issuer
-		f.Down.Store(false)
-		time.Sleep(time.Minute)
-		f.want(otherIssuer, unlisted)
+		f.want(f.Token(subject, time.Hour, oidctest.Claims{"iss": "https://issuer"}), unlisted)
 	})
 }

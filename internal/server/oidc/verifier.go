@@ -96,8 +96,8 @@ func (v *Verifier) Verify(raw string) (*Token, error) {
 	received, generation := time.Now(), v.Generation()
 	_, stale, err := v.find(t, received, verifies)
 	var fetches []*fetch
-	for _, cache := range stale {
-		if f := cache.trigger(); f != nil {
+	for _, s := range stale {
+		if f := s.cache.trigger(s.reason); f != nil {
 			fetches = append(fetches, f)
 		}
 	}
@@ -141,10 +141,16 @@ const (
 	accepted
 )
 
+// A staleCache is a cache whose keys are worth refetching.
+type staleCache struct {
+	cache  *keyCache
+	reason fetchReason
+}
+
 // find returns the issuer that accepts t. It is an error if more than one does. If no issuer accepts t, find returns
 // the caches whose keys are worth refetching, because new keys could make t valid. The received argument is the time
 // at which t arrived; keys fetched since then are known to be newer than t.
-func (v *Verifier) find(t *Token, received time.Time, verifies func(crypto.PublicKey) bool) (found *Issuer, stale []*keyCache, err error) {
+func (v *Verifier) find(t *Token, received time.Time, verifies func(crypto.PublicKey) bool) (found *Issuer, stale []staleCache, err error) {
 	latest, err := wrongIssuer, errUnlistedIssuer
 	for n := range v.issuers {
 		i := &v.issuers[n]
@@ -154,8 +160,10 @@ func (v *Verifier) find(t *Token, received time.Time, verifies func(crypto.Publi
 			return nil, nil, fmt.Errorf("it matches two issuers, %s and %s", found.Name, i.Name)
 		case reached == accepted:
 			found = &i.Issuer
-		case reached == unadvertisedIssuer, reached == unknownKey, reached == wrongSignature, reached == keyUnavailable:
-			stale = append(stale, i.cache)
+		case reached == unknownKey, reached == keyUnavailable:
+			stale = append(stale, staleCache{i.cache, newKey})
+		case reached == unadvertisedIssuer, reached == wrongSignature:
+			stale = append(stale, staleCache{i.cache, mismatch})
 		}
 		if reached > latest {
 			latest, err = reached, cause
@@ -175,9 +183,6 @@ func (i *trustedIssuer) check(t *Token, received time.Time, verifies func(crypto
 		if !fromPod || !claims.Audience.Contains(i.Audience) || i.checkTimes(t, time.Now()) != nil {
 			return wrongIssuer, nil
 		}
-		if err := i.checkCurrent(set, t, received); err != nil {
-			return unadvertisedIssuer, err
-		}
 		return unadvertisedIssuer, fmt.Errorf("%w, and the API server of issuer %s advertises %.200q", errUnlistedIssuer, i.Name, set.Issuer)
 	}
 	if !claims.Audience.Contains(i.Audience) {
@@ -193,11 +198,11 @@ func (i *trustedIssuer) check(t *Token, received time.Time, verifies func(crypto
 		}
 		knownID = knownID || key.KeyID == t.keyID && t.keyID != ""
 	}
-	if err := i.checkCurrent(set, t, received); err != nil {
-		return keyUnavailable, err
-	}
 	if knownID {
 		return wrongSignature, errors.New("its signature is invalid")
+	}
+	if err := i.checkCurrent(set, t, received); err != nil {
+		return keyUnavailable, err
 	}
 	for _, k := range set.skipped {
 		if k.id == t.keyID && t.keyID != "" {
