@@ -72,7 +72,6 @@ func TestCtrlCStopsScript(t *testing.T) {
 		"waitgroup wait": {"waitgroup wait busy", "waiting"},
 		"describe":       {"describe lock busy -w", "held"},
 		"status":         {"status -w", "NAME"},
-		"top":            {"top", "quit"},
 	} {
 		for _, shell := range []string{"bash", "dash"} {
 			t.Run(name+"/"+shell, func(t *testing.T) {
@@ -106,6 +105,16 @@ func TestHandledCtrlCKeepsExitCode(t *testing.T) {
 				t.Errorf("%s: want exit code %s:\n%s", args, code, seen)
 			}
 		}
+	}
+}
+
+// Like other full-screen programs, top treats Ctrl-C as a key. xargs exits with 123 if its command fails, and
+// with 125 if a signal terminates it.
+func TestCtrlCInTopInterruptsNoOtherProcess(t *testing.T) {
+	testenv.Needs(t, "bash", "xargs")
+	script := `xargs -a /dev/null coordctl top; echo "code $?"`
+	if seen := interruptScript(t, newCluster(t).Target(), "bash", script, "quit"); !strings.Contains(seen, "code 123") {
+		t.Errorf("top did not exit normally:\n%s", seen)
 	}
 }
 

@@ -93,8 +93,7 @@ func (s *topTerminal) press(keys, pattern string) {
 func (s *topTerminal) endsWith(code int) {
 	s.t.Helper()
 	s.until(s.t, "")
-	interrupted := code == app.ExitSignal+int(syscall.SIGINT) // coordctl re-raises this signal
-	if err := s.cmd.Wait(); wasInterrupted(s.cmd) != interrupted || !interrupted && s.cmd.ProcessState.ExitCode() != code {
+	if err := s.cmd.Wait(); s.cmd.ProcessState.ExitCode() != code {
 		s.t.Errorf("coordctl top: %v, want exit code %d", err, code)
 	}
 	if got := s.readModes(); got != s.modes {

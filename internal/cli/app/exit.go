@@ -29,7 +29,7 @@ func WithExit(ctx context.Context) (_ context.Context, exit func(code int)) {
 		}
 		// Do not re-raise the signal as PID 1. The signal cannot terminate that process, so Go would exit with code
 		// 2.
-		if interrupted && InForeground() && os.Getpid() != 1 {
+		if interrupted && inForeground() && os.Getpid() != 1 {
 			signal.Reset(syscall.SIGINT)
 			_ = syscall.Kill(os.Getpid(), syscall.SIGINT)
 			time.Sleep(time.Second) // another thread might receive the signal
@@ -46,9 +46,9 @@ func SetInterrupted(ctx context.Context, interrupted bool) {
 	}
 }
 
-// InForeground reports whether the process is in the foreground process group of its controlling
+// inForeground reports whether the process is in the foreground process group of its controlling
 // terminal.
-func InForeground() bool {
+func inForeground() bool {
 	tty, err := os.Open("/dev/tty")
 	if err != nil {
 		return false

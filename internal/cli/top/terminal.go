@@ -45,26 +45,12 @@ func Run(ctx context.Context, c Config) (lastAction string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	err = t.loop(ctx)
 	t.screen.Fini()
-	if t.ctrlC && app.InForeground() {
-		interruptGroup()
-	}
 	cancel()
 	t.calls.Wait()
 	if t.model.acting != nil {
 		lastAction = layout{ascii: c.ASCII}.clean((<-t.outcomes).text)
 	}
 	return lastAction, err
-}
-
-// interruptGroup sends SIGINT to the process group, so that a calling script stops. The terminal does
-// not do that while it is in raw mode.
-func interruptGroup() {
-	own := make(chan os.Signal, 1)
-	signal.Notify(own, syscall.SIGINT)
-	defer signal.Stop(own)
-	if syscall.Kill(0, syscall.SIGINT) == nil {
-		<-own // wait for delivery; otherwise the signal could kill coordctl before it reports the last action
-	}
 }
 
 // openScreen switches to the alternate screen. It does not query the terminal, because the response may be slow
@@ -100,7 +86,6 @@ type terminal struct {
 	outcomes chan outcome    // buffered, so that the single action in progress never blocks
 	calls    sync.WaitGroup
 
-	ctrlC     bool // the user has pressed Ctrl-C
 	pasting   bool // the keys come from the clipboard, and must not start or confirm an action
 	suspended bool // top has handed the terminal back to the shell
 	stopping  bool // top has sent itself SIGSTOP, and SIGCONT has not arrived yet
@@ -229,7 +214,8 @@ func (t *terminal) handleEvent(ctx context.Context, event tcell.Event) (quit boo
 func (t *terminal) handleKey(ctx context.Context, e *tcell.EventKey) (quit bool, err error) {
 	switch {
 	case e.Key() == tcell.KeyCtrlC:
-		t.ctrlC = true
+		// In raw mode, Ctrl-C is an ordinary key. The calling script receives no signal, so top must not raise one.
+		app.SetInterrupted(ctx, false)
 		return true, &SignalError{syscall.SIGINT}
 	case t.pasting && (!t.model.searching || e.Key() != tcell.KeyRune):
 		return false, nil
