@@ -3,6 +3,7 @@ package data
 import (
 	"bytes"
 	"encoding/json"
+	"strings"
 	"unicode/utf8"
 
 	"coordd.dev/client"
@@ -28,6 +29,10 @@ const (
 	jsonLinesHint = "each line must be a complete JSON value: use jq -c for JSON, or jq -R . for plain text"
 )
 
+// nonFinite replaces the non-standard numbers that Python writes, so that they pass validation. The Python client
+// can decode them.
+var nonFinite = strings.NewReplacer("NaN", " 0 ", "-Infinity", " 0 ", "Infinity", " 0 ")
+
 // encodingProblem explains why clients could not decode value, or returns "". Only the JSON codec is
 // checked.
 func encodingProblem(codec string, value []byte) string {
@@ -36,7 +41,7 @@ func encodingProblem(codec string, value []byte) string {
 		return ""
 	case !utf8.Valid(value):
 		return "it is not UTF-8"
-	case json.Valid(value):
+	case json.Valid(value), json.Valid([]byte(nonFinite.Replace(string(value)))):
 		return ""
 	case len(bytes.TrimSpace(value)) == 0:
 		return "it is blank"

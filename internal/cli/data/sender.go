@@ -40,7 +40,11 @@ type sender struct {
 	progress      *app.Progress
 	chunkSize     int
 	sent, unknown int // numbers of values; see client.SendError.Sent and Unknown
+	skipped       int // number of blank lines that were not sent
 }
+
+// position returns the number of the next line or value to send, starting at 1.
+func (s *sender) position() int { return s.sent + s.skipped + 1 }
 
 // run sends args or, with --raw or --lines, standard input.
 func (s *sender) run(ctx context.Context, c *client.Client, args []string) error {
@@ -99,16 +103,16 @@ func (s *sender) withPosition(err error) error {
 		f.Reason += fmt.Sprintf(" (%d already sent)", s.sent)
 	}
 	var hint string
-	switch unit, next := s.unit(), s.sent+1; {
+	switch unit, next := s.unit(), s.position(); {
 	case s.unknown > 1:
-		hint = fmt.Sprintf("%[1]ss %[2]d to %[3]d may have been sent; if duplicates are acceptable, resume at %[1]s %[2]d", unit, next, s.sent+s.unknown)
+		hint = fmt.Sprintf("%[1]ss %[2]d to %[3]d may have been sent; if duplicates are acceptable, resume at %[1]s %[2]d", unit, next, next+s.unknown-1)
 	case s.unknown == 1:
 		hint = fmt.Sprintf("%[1]s %[2]d may have been sent; if a duplicate is acceptable, resume at %[1]s %[2]d", unit, next)
 	default:
 		hint = fmt.Sprintf("resume at %s %d", unit, next)
 	}
 	if s.lines {
-		hint += fmt.Sprintf(" (tail -n +%d)", s.sent+1)
+		hint += fmt.Sprintf(" (tail -n +%d)", s.position())
 	}
 	f.Hint = strings.TrimPrefix(f.Hint+"; "+hint, "; ")
 	return err

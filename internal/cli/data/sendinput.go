@@ -41,7 +41,7 @@ func (s *sender) sendLines(ctx context.Context) error {
 	}
 	switch {
 	case errors.Is(readErr, bufio.ErrTooLong):
-		return &app.Failure{Action: s.action, Reason: fmt.Sprintf("line %d exceeds 64 KiB", s.sent+1), Code: app.ExitRefused}
+		return &app.Failure{Action: s.action, Reason: fmt.Sprintf("line %d exceeds 64 KiB", s.position()), Code: app.ExitRefused}
 	case readErr != nil:
 		return &app.Failure{Action: s.action, Reason: "read stdin: " + readErr.Error(), Code: app.ExitFailed}
 	}
@@ -81,28 +81,35 @@ func appendLines(lines [][]byte, block []byte) [][]byte {
 	return lines
 }
 
-// sendValidLines sends the lines up to the first invalid one. It prints each kind of warning once.
+// sendValidLines sends the lines up to the first invalid one. It skips blank lines if the codec cannot decode them,
+// and prints each kind of warning once.
 func (s *sender) sendValidLines(ctx context.Context, lines [][]byte, warned map[string]bool) error {
-	if s.sent == 0 && isUTF16(lines[0]) {
+	if s.position() == 1 && isUTF16(lines[0]) {
 		return &app.Failure{
 			Action: s.action, Reason: "line 1 looks like UTF-16 without a byte order mark",
 			Hint: "save it as UTF-8, or send binary data with --raw", Code: app.ExitRefused,
 		}
 	}
+	first, unsent := s.position(), 0
 	for i, line := range lines {
+		treatment := "sent as they are"
 		if encodingProblem(s.codec, line) != "" {
-			if err := s.sendValues(ctx, lines[:i]); err != nil {
+			if err := s.sendValues(ctx, lines[unsent:i]); err != nil {
 				return err
 			}
-			return s.checkValue(fmt.Sprintf("line %d", s.sent+1), line, jsonLinesHint)
+			if len(bytes.TrimSpace(line)) > 0 {
+				return s.checkValue(fmt.Sprintf("line %d", first+i), line, jsonLinesHint)
+			}
+			treatment, unsent = "skipped", i+1
+			s.skipped++
 		}
 		if warning := lineWarning(line); warning != "" && !warned[warning] {
 			warned[warning] = true
 			s.progress.End()
-			fmt.Fprintf(s.Log(), "coordctl: %s: line %d %s; such lines are sent as they are\n", s.action, s.sent+i+1, warning)
+			fmt.Fprintf(s.Log(), "coordctl: %s: line %d %s; such lines are %s\n", s.action, first+i, warning, treatment)
 		}
 	}
-	return s.sendValues(ctx, lines)
+	return s.sendValues(ctx, lines[unsent:])
 }
 
 // lineWarning describes suspicious whitespace in line, or returns "" if there is none. The whitespace may be
