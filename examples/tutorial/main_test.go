@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"math"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -23,6 +24,9 @@ func TestLateWriteIsRejected(t *testing.T) {
 		})
 		if !errors.Is(err, errStale) {
 			t.Errorf("the late deposit returned %v, want %v", err, errStale)
+		}
+		if balance, err := a.read(math.MaxInt64); balance != 5 {
+			t.Errorf("the balance is %d (error: %v), want 5", balance, err)
 		}
 	})
 }
