@@ -66,7 +66,7 @@ func (l *link) isJoining() bool {
 	return l.isConnected() && l.err == nil && (!l.leader.known || l.status.GetClusterId() == "")
 }
 
-// isOpening reports whether l's current connection was accepted, but its node has yet to respond on it.
+// isOpening reports whether l is waiting for the node's first response on a connection that the node has accepted.
 func (l *link) isOpening() bool {
 	return l.accepted.Load() != nil && !l.asked.IsZero() && (l.status == nil || !l.isConnected())
 }

@@ -114,8 +114,8 @@ func (n *Node) reportEtcdWait(err error) time.Duration {
 	return repeatAfter
 }
 
-// startEtcdMember starts this node's etcd member, using its existing data if there is any. A new member starts with the
-// initial configuration if this node decided that configuration. Otherwise, the new member starts only after other
+// startEtcdMember starts this node's etcd member, using its existing data if there is any. Without data, the member
+// starts immediately if this node chose the cluster's initial configuration. Otherwise, it starts only after other
 // nodes list this node as a member. startEtcdMember returns nil if ctx is cancelled.
 func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) (*etcd.Member, error) {
 	cfg := etcd.Config{

@@ -71,7 +71,7 @@ func cutScheme(target string) (scheme, address string) {
 // address.
 func (a *App) CheckEndpoint(address string) error {
 	host, port, err := net.SplitHostPort(address)
-	if err != nil || host == "" || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r == '/' || r == 0x7f }) {
+	if err != nil || host == "" || strings.Contains(port, "/") || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r == '/' || r == 0x7f }) {
 		return errors.New("is not host:port")
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {

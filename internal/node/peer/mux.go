@@ -91,7 +91,7 @@ type Mux struct {
 	cfg   MuxConfig
 	raft  *RaftLayer
 	calls *connListener
-	wg    sync.WaitGroup // the accept loop, and one goroutine per handshake and setup measurement
+	wg    sync.WaitGroup // the goroutines that accept connections, perform handshakes, or run measureSetup
 	stop  chan struct{}  // closed by Close
 
 	failed chan struct{} // closed when err is set
