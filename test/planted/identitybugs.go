@@ -8,7 +8,7 @@ func identityBugs() []bug {
 			keyring, `k.cfg.Dir != "" && s.JWKSFile == ""`, "false",
 		}}},
 		{"jwt-rotation-ignored", "an unknown key does not trigger a fetch", simulation, []edit{{
-			keyring, "time.Since(c.triggered) >= minFetchInterval", "false",
+			keyring, "time.Since(c.triggered[reason]) >= minFetchInterval", "false",
 		}}},
 		{"jwt-never-expires", "a JWT is accepted after it has expired", simulation, []edit{{
 			"internal/server/oidc/verifier.go", "!now.Before(i.Deadline(t))", "false",
