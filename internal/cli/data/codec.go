@@ -29,9 +29,12 @@ const (
 	jsonLinesHint = "each line must be a complete JSON value: use jq -c for JSON, or jq -R . for plain text"
 )
 
-// nonFinite replaces the non-standard numbers that Python writes, so that they pass validation. The Python client
-// can decode them.
-var nonFinite = strings.NewReplacer("NaN", " 0 ", "-Infinity", " 0 ", "Infinity", " 0 ")
+// isPythonJSON reports whether value is valid JSON apart from the non-standard numbers that Python writes. The
+// Python client can decode such a value.
+func isPythonJSON(value []byte) bool {
+	finite := strings.NewReplacer("NaN", " 0 ", "-Infinity", " 0 ", "Infinity", " 0 ").Replace(string(value))
+	return json.Valid([]byte(finite))
+}
 
 // encodingProblem explains why clients could not decode value, or returns "". Only the JSON codec is
 // checked.
@@ -41,7 +44,7 @@ func encodingProblem(codec string, value []byte) string {
 		return ""
 	case !utf8.Valid(value):
 		return "it is not UTF-8"
-	case json.Valid(value), json.Valid([]byte(nonFinite.Replace(string(value)))):
+	case json.Valid(value), isPythonJSON(value):
 		return ""
 	case len(bytes.TrimSpace(value)) == 0:
 		return "it is blank"
