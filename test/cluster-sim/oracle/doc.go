@@ -15,6 +15,6 @@
 // since shortly before its request arrived. Changed limits get [ReportTime] to spread. While faults keep nodes from
 // reaching each other, any node's limit may apply, or none.
 //
-// A follower can reject a watch without calling a handler. The oracle learns of that only from [Oracle.WatchRejected].
+// A follower can reject a watch without calling a handler. The oracle learns of that only from [Oracle.WatchesRejected].
 // It does not model etcd's history, which has its own drills.
 package oracle

@@ -1,12 +1,16 @@
 package oracle
 
 import (
+	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/cow"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/capacity"
 )
 
@@ -75,6 +79,26 @@ func TestFreedSpaceExcusesOnlyRecentRequests(t *testing.T) {
 			t.Error("The rejection of a later request counts as justified.")
 		}
 	})
+}
+
+func TestConcurrentWatchesCountUnlessRejected(t *testing.T) {
+	rejection := apierror.New(coordv1.Reason_REASON_LIMIT, "watch", "full", "wait", map[string]string{apierror.MetaLimit: apierror.LimitCapacity})
+	for _, test := range []struct {
+		name      string
+		others    error
+		justified bool
+	}{{"lost in transit", io.EOF, true}, {"also rejected", rejection, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			o, _ := settled(capacity.Memory, 100)
+			justified := true
+			o.failf = func(string, string, ...any) { justified = false }
+			o.open(serving, 84*mib) // 1 MiB less than watches may use
+			failed := slices.Repeat([]FailedWatch{{time.Now(), test.others}}, 100)
+			if !o.WatchesRejected(append(failed, FailedWatch{time.Now(), rejection})) || justified != test.justified {
+				t.Errorf("%s: justified is %t, want %t", test.name, justified, test.justified)
+			}
+		})
+	}
 }
 
 func TestExcessIsGrowthBeyondTheReserve(t *testing.T) {

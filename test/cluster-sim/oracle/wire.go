@@ -3,6 +3,7 @@ package oracle
 import (
 	"context"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -119,18 +120,36 @@ func (o *Oracle) Unread(watches, bytes int64) (release func()) {
 	return o.open(serving, watches*watchCost+bytes)
 }
 
-// WatchRejected checks the error of a watch that was opened at the given time, and reports whether it is a rejection
-// for capacity.
-func (o *Oracle) WatchRejected(opened time.Time, err error) bool {
-	defer o.open(serving, watchCost)()
-	return o.checkError(&request{text: "Watch", class: serving, arrived: opened}, err)
+// A FailedWatch is a watch that returned an error instead of its first response.
+type FailedWatch struct {
+	Opened time.Time
+	Err    error
 }
 
-func (o *Oracle) checkError(r *request, err error) (rejected bool) {
-	if rejected = err != nil && operror.Info(err).GetMetadata()["limit"] == "capacity"; rejected {
+// WatchesRejected checks the failures among watches that a client opened concurrently, and reports whether any of them is
+// a rejection for capacity. Call it once all of the watches have a response or an error: a follower charges for a watch
+// before the leader's handler sees it.
+func (o *Oracle) WatchesRejected(failed []FailedWatch) bool {
+	rejected := slices.DeleteFunc(slices.Clone(failed), func(f FailedWatch) bool { return !isRejection(f.Err) })
+	if len(rejected) == 0 {
+		return false
+	}
+	admitted := int64(len(failed) - len(rejected)) // they might never have reached the leader
+	defer o.open(serving, (admitted+1)*watchCost)()
+	for _, f := range rejected {
+		o.judge(&request{text: "Watch", class: serving, arrived: f.Opened}, nil)
+	}
+	return true
+}
+
+func isRejection(err error) bool {
+	return err != nil && operror.Info(err).GetMetadata()["limit"] == "capacity"
+}
+
+func (o *Oracle) checkError(r *request, err error) {
+	if isRejection(err) {
 		o.judge(r, nil)
 	}
-	return rejected
 }
 
 // Wrap makes the handlers of a service report to the oracle.

@@ -63,26 +63,30 @@ func (w *world) openWatches(ctx context.Context, whileFull func(context.Context)
 func (w *world) watchMany(fill, open context.Context, conn *grpc.ClientConn, name string, n int64) (opened int64, rejected bool) {
 	defer context.AfterFunc(fill, func() { _ = conn.Close() })() // a node might never respond
 	var started, succeeded atomic.Int64
-	var failed, full atomic.Bool
+	failures := make(chan oracle.FailedWatch, w.crowdCallers())
 	var calling sync.WaitGroup
 	for range w.crowdCallers() {
 		calling.Go(func() {
-			for !failed.Load() && started.Add(1) <= n {
+			for len(failures) == 0 && started.Add(1) <= n {
 				began := time.Now()
 				stream, err := coordv1.NewInspectServiceClient(conn).Watch(open, &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_MAP, Name: name})
 				if err == nil {
 					_, err = stream.Recv()
 				}
-				if err == nil {
-					succeeded.Add(1)
-				} else if failed.Store(true); w.oracle.WatchRejected(began, err) {
-					full.Store(true)
+				if err != nil {
+					failures <- oracle.FailedWatch{Opened: began, Err: err}
+					return
 				}
+				succeeded.Add(1)
 			}
 		})
 	}
 	calling.Wait()
-	return succeeded.Load(), full.Load()
+	failed := make([]oracle.FailedWatch, len(failures))
+	for i := range failed {
+		failed[i] = <-failures
+	}
+	return succeeded.Load(), w.oracle.WatchesRejected(failed)
 }
 
 // watchUnread keeps replacing a large value while a crowd does not read its watches.
