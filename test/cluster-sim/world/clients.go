@@ -50,16 +50,20 @@ func (w *world) endpoints(port string) (addresses []string) {
 	return addresses
 }
 
-func (w *world) dialCluster(ctx context.Context, p *process, logger *slog.Logger, opts ...client.Option) (*client.Client, error) {
-	dial := func(ctx context.Context, address string) (net.Conn, error) {
+// clientDialer returns the function by which a Go client connects.
+func (w *world) clientDialer(p *process) dialFunc {
+	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := w.dialer(p)(ctx, address)
 		if err == nil && w.plan.maxStreams > 0 {
 			conn = limitStreams(conn, w.plan.maxStreams)
 		}
 		return conn, err
 	}
+}
+
+func (w *world) dialCluster(ctx context.Context, p *process, logger *slog.Logger, opts ...client.Option) (*client.Client, error) {
 	own := []client.Option{
-		w.asAdmin(), client.WithName(p.host), client.WithLogger(logger), client.WithDialer(dial),
+		w.asAdmin(), client.WithName(p.host), client.WithLogger(logger), client.WithDialer(w.clientDialer(p)),
 		// The real values would change the checksums in etcd's log, whose encoded length varies.
 		client.WithMetadata("host", p.host), client.WithMetadata("pid", "1"),
 	}

@@ -151,7 +151,9 @@ func (w *world) killNode(s *server, power bool, r *rand.Rand) {
 	if stores := p.stores.Load(); stores != nil {
 		stores.crash(r)
 	}
-	w.disconnect(s.host, power)
+	if w.disconnect(s.host, power); !power {
+		w.probe.handshakes.powerOff(s.host, w.allow(500*time.Millisecond))
+	}
 	if !w.isFormed() {
 		w.reach(crashInFormation)
 	}

@@ -33,14 +33,19 @@ const (
 	// It cannot answer until the leader replaces its dead streams, which etcd does after this long.
 	streamTimeout = 5 * time.Second
 
+	// handshakeLimit is how much longer a client of a large fleet may take if a power loss has interrupted its handshakes
+	// with all working nodes. It cannot tell such a node from a busy one.
+	handshakeLimit = 20 * time.Second
+
 	// expiryLimit is how long a lock may stay held after its lease.
 	expiryLimit = 250 * time.Millisecond
 )
 
 // A probe is a Go client whose own host has no faults.
 type probe struct {
-	client *client.Client // nil until it has connected
-	locks  int
+	client     *client.Client // nil until it has connected
+	handshakes handshakes
+	locks      int
 }
 
 // canTalk reports whether the nodes of two servers run and reach each other.
@@ -124,6 +129,9 @@ func (w *world) checkProgress() bool {
 		ended <- err
 	}()
 	began := time.Now()
+	if w.plan.largeFleet {
+		w.await(handshakeLimit, func() bool { return !w.probe.handshakes.areOrphaned(group) })
+	}
 	ok := w.awaitRecovery(succeeded.Load) || w.probeRejectedSince(began)
 	cancel()
 	if err := <-ended; !ok {
@@ -171,7 +179,8 @@ func (w *world) awaitRecovery(done func() bool) bool {
 func (w *world) lockAndUnlock(ctx context.Context) (err error) {
 	p := &w.probe
 	if p.client == nil {
-		if p.client, err = w.dialCluster(ctx, &w.operator.process, w.loggerOf(&w.operator.process)); err != nil {
+		from := &w.operator.process
+		if p.client, err = w.dialCluster(ctx, from, w.loggerOf(from), client.WithDialer(p.handshakes.track(w.clientDialer(from)))); err != nil {
 			return err
 		}
 	}
