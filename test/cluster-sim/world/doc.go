@@ -92,7 +92,8 @@
 //     never replace a newer one.
 //   - Liveness is checked after some steps and at the end (progress.go). As long as a majority of
 //     nodes can communicate, calls must succeed and members must catch up within recoveryLimit. This
-//     applies even while faults are active. Slow conditions extend the limit.
+//     applies even while faults are active. Slow conditions extend the limit. So does a power
+//     loss that interrupts the handshakes of a client in a large fleet (handshakes.go).
 //   - The service's loops must not exit, except at startup for lack of a permission. After the last fault,
 //     every job must finish, every shard must have an owner, and ownership must become stable. Once the
 //     service has shut down, none of its sessions or temporary objects may remain (liveness.go).

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// handshakes is the list of a client's connections, newest first. It is safe for concurrent use.
+// handshakes is the list of a client's connections, newest first. Dials may run concurrently with the driver.
 type handshakes struct{ newest atomic.Pointer[handshakeConn] }
 
 // A handshakeConn records how far its handshake has progressed.
@@ -61,8 +61,8 @@ func (h *handshakes) latest(host string) *handshakeConn {
 	return c
 }
 
-// powerOff records that the node on a host has lost power. A handshake includes the first Status call, so it is assumed
-// to continue for the given duration after the node's first bytes.
+// powerOff records that the node on a host has lost power. A handshake ends with the first response to Status, which
+// a connection cannot identify. It is therefore assumed to last for the given duration after the node's first bytes.
 func (h *handshakes) powerOff(host string, duration time.Duration) {
 	if c := h.latest(host); c != nil && (c.greeted.Load() == nil || time.Since(*c.greeted.Load()) < duration) {
 		c.orphaned = true
