@@ -11,6 +11,7 @@
 #	./record.sh 0.2.0 ca6b221 3
 #	./record.sh 0.3.0 11a6ab38 8
 #	./record.sh 0.4.0 0bf7213f 9
+#	./record.sh 0.5.0 b101c7f6 10
 set -eu
 
 [ $# = 3 ] || { echo "usage: $0 RELEASE COMMIT PREVIOUS" >&2; exit 2; }
