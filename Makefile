@@ -198,9 +198,6 @@ race-other: ## the rest of race
 # Flags for `make screenshots` and `make bench-console`; test/console/doc.go has examples.
 CONSOLEFLAGS ?=
 
-# The commits of the releases that `make compat` checks.
-RELEASE ?= b9daec5 ca6b221 11a6ab38 0bf7213f
-
 # The versions of Python for `make test-python`: the oldest, the last without sys.monitoring, and the newest.
 PYTHONS ?= 3.9 3.11 3.15
 
@@ -243,13 +240,13 @@ test-packages: clients/typescript/node_modules ## install the packages in small 
 test-kubernetes: control-plane typescript ## test the manifests and their manual against a real Kubernetes control plane; needs root
 	cd deploy && $(CONTROLPLANE) PYTHON='$(PYTHON)' GOWORK=off $(GOTEST) -v ./kubernetes -run TestControlPlane -args -control-plane
 
-# In 75 seconds, a mixed cluster meets each of these faults, is upgraded, and runs for another half minute. The
-# clusters run one at a time: with less CPU, the upgrade comes too late for the workloads that need it.
-compat: clients/typescript/node_modules ## check that the data, API, commands, nodes and clients of the releases still work
-	$(GOTEST) ./test/compat -parallel 4 -args -full -releases '$(RELEASE)'
-	for release in $(RELEASE); do \
-		$(GO) run ./test/jepsen-lite -release $$release -seed 1 -duration 75s -faults 'process: *,network: leader alone' || exit; \
-	done
+# The commit of the previous release; see test/compat/doc.go.
+RELEASE := b101c7f6
+
+# In 75 seconds, a mixed cluster meets each of these faults, is upgraded, and runs for another half minute.
+compat: clients/typescript/node_modules ## check that the previous release's programs and nodes, and all stored data, still work
+	$(GOTEST) ./test/compat -parallel 4 -args -full
+	$(GO) run ./test/jepsen-lite -release $(RELEASE) -seed 1 -duration 75s -faults 'process: *,network: leader alone'
 
 ### Search for bugs
 
@@ -324,9 +321,9 @@ lint: tool-golangci-lint tool-buf ## run gofmt, golangci-lint and buf
 
 lint-clients: typescript ## run the linters and type checkers for Python and TypeScript
 	cd clients/python && $(PYTHON) -m flake8 . ../../test/bench ../../test/clients ../../test/compat/samples ../../examples/recipes/python ../../deploy/install/testdata
-	cd clients/python && $(PYTHON) -m flake8 --extend-ignore D1 ../../test/drill ../../test/hosts/testdata/python ../../test/compat/behavior
+	cd clients/python && $(PYTHON) -m flake8 --extend-ignore D1 ../../test/drill ../../test/hosts/testdata/python
 	cd clients/python && $(PYTHON) -m mypy
-	cd clients/typescript && npm run lint -- test/hosts test/bench test/compat/samples test/compat/behavior
+	cd clients/typescript && npm run lint -- test/hosts test/bench test/compat/samples
 
 # clients/python/tests/test_derive.py does the same for the Python client, and TestSettingsPage for docs/settings.md.
 check-generated: $(GENERATORS) ## check that the Go code of the protocol is current, without changing it
@@ -344,7 +341,7 @@ check: ## run the checks that gate each submission, without installing system pa
 
 .PHONY: bench bench-quick bench-fleet bench-scale bench-console
 
-# Flags for `make bench`, `bench-quick` and `bench-fleet`, such as BENCHFLAGS='-parts builds -release 11a6ab38'; see test/bench/doc.go.
+# Flags for `make bench`, `bench-quick` and `bench-fleet`, such as BENCHFLAGS='-parts builds -release b101c7f6'; see test/bench/doc.go.
 BENCHFLAGS ?=
 
 bench: ## measure everything in about half an hour, and compare with other systems; results in bench-results/
@@ -420,11 +417,8 @@ control-plane:
 precompile-gate:
 	$(GO) list $(RACEFLAGS) -tags '$(TESTTAGS)' -export -test $(CONCURRENT) >/dev/null
 
-# Release 0.1.0 is built with the dependencies of 0.2.0; see overlay.Checkout.
 precompile-slow:
 	$(GO) list -tags onetcd,$(TESTTAGS) -export -test ./client >/dev/null
-	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && for release in $(filter-out b9daec5,$(RELEASE)); do \
-		git archive --prefix=$$release/ $$release | tar -x -C "$$dir" && \
-		$(GO) list -C "$$dir/$$release" -export ./cmd/... ./client/... ./coordtest ./test/jepsen-lite >/dev/null || exit; \
-	done
+	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && git archive $(RELEASE) | tar -x -C "$$dir" && \
+		$(GO) list -C "$$dir" -export ./cmd/... ./client/... ./coordtest ./test/jepsen-lite >/dev/null
 	$(GO) list $(RACEFLAGS) -tags '$(TESTTAGS)' -export -test $(OTHER) >/dev/null

@@ -6,7 +6,7 @@
 //
 //	make bench                                     # everything, in about half an hour
 //	go run ./test/bench -settings local -parts pairs -only 'coordd,|etcd'
-//	go run ./test/bench -parts builds -release ca6b221
+//	go run ./test/bench -parts builds -release b101c7f6
 //	go run ./test/bench -settings production -parts pairs -only 'etcd, uncontended, \d+ callers?$'
 //	go run ./test/bench -settings local -parts failover -only 'coordd.*killed' -engine etcd-external
 //	go run ./test/bench -settings local -parts etcd-faults -fault-time 5m

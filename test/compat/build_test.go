@@ -50,16 +50,16 @@ func checkout(t *testing.T) string {
 	return root
 }
 
-// source returns the source tree of a commit, which the test must not modify.
-func source(t *testing.T, commit string) string {
+// releaseSource returns the source tree of the previous release, which the test must not modify.
+func releaseSource(t *testing.T) string {
 	t.Helper()
-	return shared(t, "the source of "+commit, func(dir string) string { return writeSource(t, commit, dir) })
+	return shared(t, "the source of the release", func(dir string) string { return writeRelease(t, dir) })
 }
 
-// writeSource writes the source tree of a commit to dir, and returns dir.
-func writeSource(t *testing.T, commit, dir string) string {
+// writeRelease writes the source tree of the previous release to dir, and returns dir.
+func writeRelease(t *testing.T, dir string) string {
 	t.Helper()
-	testenv.Must(t, overlay.Checkout(t.Context(), checkout(t), commit, dir))
+	testenv.Must(t, overlay.Checkout(t.Context(), checkout(t), releaseCommit, dir))
 	return dir
 }
 
@@ -75,12 +75,12 @@ func buildTool(t *testing.T, name string) string {
 	return shared(t, name, func(string) string { return strings.TrimSpace(run(t, checkout(t), "tools/build", name)) })
 }
 
-// buildTypeScript returns a directory with the compiled TypeScript client of a source tree.
-func buildTypeScript(t *testing.T, tree string) string {
+// buildTypeScript returns a directory with the current TypeScript client, compiled.
+func buildTypeScript(t *testing.T) string {
 	t.Helper()
-	project := filepath.Join(tree, "clients/typescript")
+	project := filepath.Join(checkout(t), "clients/typescript")
 	return shared(t, project, func(dir string) string {
-		run(t, project, "sh", "-c", `cp -R src *.json *.mjs "$0" && ln -s "$1" "$0"`, dir, checkout(t)+"/clients/typescript/node_modules")
+		run(t, project, "sh", "-c", `cp -R src *.json *.mjs "$0" && ln -s "$1" "$0"`, dir, filepath.Join(project, "node_modules"))
 		run(t, dir, "npm", "run", "build")
 		return dir
 	})

@@ -13,7 +13,7 @@ import (
 	"coordd.dev/client"
 )
 
-// A feature is a call that needs version 6 of the machine. The calls of a list succeed in their order.
+// A feature is a call that must work during a rolling upgrade. The calls of a list succeed in their order.
 type feature struct {
 	name string
 	use  func() error
@@ -80,8 +80,8 @@ func unary[Request, Response any](a *api, call func(context.Context, Request, ..
 	return feature{fmt.Sprintf("%T", req), func() error { return errorOf(call(a.ctx, req)) }}
 }
 
-// newMethods returns the features of the unary API that have methods of their own.
-func (a *api) newMethods(l *coordv1.Lease) []feature {
+// unaryMethods returns the features of the unary API that have their own methods.
+func (a *api) unaryMethods(l *coordv1.Lease) []feature {
 	const name = "unary"
 	must(a, a.channels.Send, &coordv1.SendRequest{Lease: l, RequestId: "job", Name: name, Capacity: new(int64(10))})
 	must(a, a.channels.Receive, &coordv1.ReceiveRequest{Lease: l, RequestId: "delivery", Name: name, Acknowledge: true})
@@ -105,8 +105,8 @@ func (a *api) newMethods(l *coordv1.Lease) []feature {
 	}
 }
 
-// newFields returns the features of the unary API that are fields in requests of older methods.
-func (a *api) newFields(l *coordv1.Lease) []feature {
+// unaryOptions returns the features of the unary API that are optional request fields.
+func (a *api) unaryOptions(l *coordv1.Lease) []feature {
 	const name = "unary"
 	hour := durationpb.New(time.Hour)
 	must(a, a.onces.Begin, &coordv1.BeginRequest{Lease: l, RequestId: "run", Name: name})

@@ -10,47 +10,38 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/testenv"
-	"coordd.dev/test/daemons"
 )
 
-// TestUpgradeTakenBack upgrades a cluster of each release since 0.2.0 with --manual-upgrade, while it has objects of
-// every kind and clients hold locks. The new nodes write entries and snapshots, from which the old program
-// starts again. The second upgrade is finished.
-func TestUpgradeTakenBack(t *testing.T) {
-	for _, r := range needReleases(t, releases[1:]...) {
-		for engine, flags := range engines {
-			t.Run(r.name+"/"+engine, func(t *testing.T) {
-				t.Parallel()
-				testUpgradeTakenBack(t, r, flags)
-			})
-		}
+// TestRollback upgrades a cluster of the previous release with --manual-upgrade, while it has objects of every kind
+// and clients hold locks. The new nodes write entries and snapshots, from which the old ones then start again.
+// Finally, the test upgrades the cluster once more, and finishes that upgrade.
+func TestRollback(t *testing.T) {
+	needRelease(t)
+	for engine, flags := range engines {
+		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
+			testRollback(t, flags)
+		})
 	}
 }
 
-func testUpgradeTakenBack(t *testing.T, r release, flags []string) {
+func testRollback(t *testing.T, flags []string) {
 	coordd, coordctl := present(t)
-	oldCoordd, oldCoordctl := daemons.BuildRelease(t, r.commit)
-	switches := r.machine < machine.Version // otherwise the upgrade only replaces the program
-	u := startUpgrade(t, oldCoordd, oldCoordctl, slices.Concat(flags, []string{"--snapshot-entries", "8", "--snapshot-interval", "100ms"}))
-	u.awaitVersion(r.machine)
+	const switches = releaseVersion < machine.Version // otherwise the upgrade only replaces the binary
+	u := startUpgrade(t, slices.Concat(flags, []string{"--snapshot-entries", "8", "--snapshot-interval", "100ms"}))
 	nodes := u.cluster.Nodes()
 	testenv.Must(u.t, u.cluster.ListenRedis())
-	u.cluster.Setenv("COORDD_MANUAL_UPGRADE=true") // 0.2.0 only warns of it
-	u.replace(nodes[0], oldCoordd)                 // for its Redis port
-	first, second := u.makeLeader(nodes[0]).fill(nodes[0], r.machine)
+	u.cluster.Setenv("COORDD_MANUAL_UPGRADE=true")
+	u.replace(nodes[0], u.oldCoordd) // for its Redis port
+	first, second := u.makeLeader(nodes[0]).fill(nodes[0], releaseVersion)
 	checkHolds := u.takeHolds()
-	if r.name == "0.2.0" { // it does not implement FinishUpgrade
-		u.wantOutput(coordctl, "upgrade finish", 5, "a node is still running an older coordd")
-	} else {
-		u.wantOutput(coordctl, "upgrade finish", 0, fmt.Sprint("already uses version ", r.machine))
-	}
+	u.wantOutput(coordctl, "upgrade finish", fmt.Sprint("already uses version ", releaseVersion))
 
-	u.replaceAll(coordd, r.machine)
+	u.replaceAll(coordd)
 	if switches {
-		u.wantOutput(coordctl, "status", 0, "coordctl upgrade finish")
+		u.wantOutput(coordctl, "status", "coordctl upgrade finish")
 	}
 	u.wantOldUsage()
 	u.wantFeatures()
@@ -58,31 +49,27 @@ func testUpgradeTakenBack(t *testing.T, r release, flags []string) {
 	a := u.leaderAPI()
 	must(a, a.locks.Lock, &coordv1.LockRequest{Lease: a.open("late"), RequestId: "late", Names: []string{"after the snapshot"}})
 
-	u.replaceAll(oldCoordd, r.machine)
-	u.wantListed(oldCoordctl)
+	u.replaceAll(u.oldCoordd)
+	u.wantListed(u.oldCoordctl)
 
-	u.replaceAll(coordd, r.machine)
+	u.replaceAll(coordd)
 	if switches {
-		u.wantOutput(coordctl, "upgrade finish", 0, fmt.Sprintf("from version %d to version %d", r.machine, machine.Version))
+		u.wantOutput(coordctl, "upgrade finish", fmt.Sprintf("from version %d to version %d", releaseVersion, machine.Version))
 	}
 	u.awaitVersion(machine.Version)
-	u.wantOutput(coordctl, "upgrade finish", 0, "already uses")
+	u.wantOutput(coordctl, "upgrade finish", "already uses")
 	u.awaitSameState()
 	u.wantOldUsage()
 	checkHolds()
 	u.leaderAPI().useSessions(first, second)
-	if r.machine >= core.VersionOfQuotas {
-		u.leaderAPI().useTeams(nodes[0], false)
-	}
-	if r.machine >= core.VersionOfNotify {
-		u.leaderAPI().useBatches()
-		u.leaderAPI().useWanted(coordctl, nodes[0], first)
-	}
+	u.leaderAPI().useTeams(nodes[0], false)
+	u.leaderAPI().useBatches()
+	u.leaderAPI().useWanted(coordctl, nodes[0], first)
 }
 
-// replaceAll restarts one node after the other with a binary. The cluster must keep its version of the machine,
+// replaceAll restarts one node after the other with a binary. The cluster must keep the release's state machine version,
 // its members and its objects.
-func (u *upgrade) replaceAll(binary string, version uint64) {
+func (u *upgrade) replaceAll(binary string) {
 	u.t.Helper()
 	objects := func() map[string]any {
 		all := u.leaderAPI().observe().fields(u.t)
@@ -95,8 +82,8 @@ func (u *upgrade) replaceAll(binary string, version uint64) {
 		id := u.status(n).GetNodeId()
 		u.replace(n, binary)
 		u.awaitSameState()
-		if st := u.status(n); st.GetNodeId() != id || st.GetMachineVersion() != version {
-			u.t.Fatalf("%s is node %s at version %d, want %s at version %d", n.Name, st.GetNodeId(), st.GetMachineVersion(), id, version)
+		if st := u.status(n); st.GetNodeId() != id || st.GetMachineVersion() != releaseVersion {
+			u.t.Fatalf("%s is node %s at version %d, want %s at version %d", n.Name, st.GetNodeId(), st.GetMachineVersion(), id, releaseVersion)
 		}
 	}
 	if diff := cmp.Diff(before, objects()); diff != "" {
@@ -141,11 +128,11 @@ func (u *upgrade) awaitSnapshots(lease *coordv1.Lease) {
 	}
 }
 
-// wantOutput checks the exit code and a part of the output of a command of coordctl.
-func (u *upgrade) wantOutput(coordctl, command string, code int, text string) {
+// wantOutput checks that a coordctl command succeeds and prints a text.
+func (u *upgrade) wantOutput(coordctl, command, text string) {
 	u.t.Helper()
 	cmd := exec.CommandContext(u.ctx, coordctl, append(strings.Fields(command), "--timeout", "1m", "--endpoints", u.cluster.Target())...)
-	if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), text) {
-		u.t.Fatalf("coordctl %s: %v, want exit code %d and %q:\n%s", command, err, code, text, out)
+	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), text) {
+		u.t.Fatalf("coordctl %s: %v, want success and %q:\n%s", command, err, text, out)
 	}
 }

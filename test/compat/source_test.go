@@ -25,22 +25,22 @@ func renamesInternal(change string) bool {
 	return m != nil && m[1] == m[2]
 }
 
-// TestGoAPI compares the exported Go API.
+// publicPackage matches the changes in the packages that users import, and in their subpackages.
+var publicPackage = regexp.MustCompile(`^(\./|package coordd\.dev/)(api|client|coordtest)[./:]`)
+
+// breaksPrograms reports whether a change that apidiff calls incompatible can break a user's program.
+func breaksPrograms(change string) bool {
+	return publicPackage.MatchString(change) && !notAPI.MatchString(change) && !renamesInternal(change)
+}
+
+// TestGoAPI compares the exported API of the packages api, client and coordtest.
 func TestGoAPI(t *testing.T) {
-	tested := needReleases(t, releases...)
-	now := exportAPI(t, checkout(t))
-	for _, r := range tested { // sequentially, so that each fills the build cache for the next
-		t.Run(r.name, func(t *testing.T) {
-			old := writeSource(t, r.commit, t.TempDir())
-			for _, dir := range []string{"bench", "cmd", "examples", "test"} { // programs do not import these
-				testenv.Must(t, os.RemoveAll(filepath.Join(old, dir)))
-			}
-			for line := range strings.Lines(run(t, "", buildTool(t, "apidiff"), "-m", "-incompatible", exportAPI(t, old), now)) {
-				if change, ok := strings.CutPrefix(strings.TrimSpace(line), "- "); ok && !notAPI.MatchString(change) && !renamesInternal(change) {
-					t.Errorf("the release had another Go API: %s", change)
-				}
-			}
-		})
+	needRelease(t)
+	old, now := exportAPI(t, releaseSource(t)), exportAPI(t, checkout(t))
+	for line := range strings.Lines(run(t, "", buildTool(t, "apidiff"), "-m", "-incompatible", old, now)) {
+		if change, ok := strings.CutPrefix(strings.TrimSpace(line), "- "); ok && breaksPrograms(change) {
+			t.Errorf("the Go API differs from the release's: %s", change)
+		}
 	}
 }
 
@@ -54,24 +54,22 @@ func exportAPI(t *testing.T, tree string) string {
 
 // TestMessages compares the messages and services, as bytes and as JSON.
 func TestMessages(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old, now string) {
-		buf := buildTool(t, "buf")
-		if out, err := output(t, filepath.Join(now, "api"), buf, "breaking", "--against", filepath.Join(old, "api")); err != nil {
-			t.Errorf("the messages are not compatible with the release:\n%s%v", out, err)
-		}
-	})
+	needRelease(t)
+	old, now := filepath.Join(releaseSource(t), "api"), filepath.Join(checkout(t), "api")
+	if out, err := output(t, now, buildTool(t, "buf"), "breaking", "--against", old); err != nil {
+		t.Errorf("the messages are not compatible with the release:\n%s%v", out, err)
+	}
 }
 
 // TestRoutes compares the paths of the HTTP API.
 func TestRoutes(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old, now string) {
-		paths := routes(t, now)
-		for selector, route := range routes(t, old) {
-			if paths[selector] != route {
-				t.Errorf("%s had the route %s, and has %q", selector, route, paths[selector])
-			}
+	needRelease(t)
+	paths := routes(t, checkout(t))
+	for selector, route := range routes(t, releaseSource(t)) {
+		if paths[selector] != route {
+			t.Errorf("%s had the route %s, and has %q", selector, route, paths[selector])
 		}
-	})
+	}
 }
 
 // routes returns the routes in http.yaml by the names of their methods.
@@ -93,13 +91,17 @@ func routes(t *testing.T, dir string) map[string]string {
 func TestAPIFilters(t *testing.T) {
 	for change, breaks := range map[string]bool{
 		"./client.Dial: removed": true,
-		"./lock.Woken: changed from func(coordd.dev/internal/a.B) int to func(coordd.dev/internal/c.D) string": true,
-		"./lock.Woken: changed from func(coordd.dev/internal/a.B) int to func(coordd.dev/internal/c.D) int":    false,
-		"./api/coord/v1.LockServiceClient.Lock: removed":                                                       true,
-		"./api/coord/v1.LockServiceClient.Peek: added":                                                         false,
-		"package coordd.dev/client/fence: removed":                                                             true,
+		"./client.Woken: changed from func(coordd.dev/internal/a.B) int to func(coordd.dev/internal/c.D) string": true,
+		"./client.Woken: changed from func(coordd.dev/internal/a.B) int to func(coordd.dev/internal/c.D) int":    false,
+		"./api/coord/v1.LockServiceClient.Lock: removed":                                                         true,
+		"./api/coord/v1.LockServiceClient.Peek: added":                                                           false,
+		"./coordtest.Start: removed":                                                                             true,
+		"./lock.Woken: removed":                                                                                  false,
+		"package coordd.dev/raftstore: removed":                                                                  false,
+		"package coordd.dev/client: removed":                                                                     true,
+		"package coordd.dev/client/fence: removed":                                                               true,
 	} {
-		if got := !notAPI.MatchString(change) && !renamesInternal(change); got != breaks {
+		if got := breaksPrograms(change); got != breaks {
 			t.Errorf("%s: the test says that this breaks programs: %v, want %v", change, got, breaks)
 		}
 	}
@@ -107,29 +109,25 @@ func TestAPIFilters(t *testing.T) {
 
 // TestCommands compares the commands and flags of coordctl and coordd, as their help lists them.
 func TestCommands(t *testing.T) {
-	tested := needReleases(t, releases...)
+	needRelease(t)
 	is := usage{}
 	coordd, coordctl := present(t)
 	is.read(t, coordd)
 	is.read(t, coordctl)
-	for _, r := range tested {
-		t.Run(r.name, func(t *testing.T) {
-			oldCoordd, oldCoordctl := daemons.BuildRelease(t, r.commit)
-			for _, program := range []string{oldCoordd, oldCoordctl} {
-				was := usage{}
-				was.read(t, program)
-				if len(was) < 10 {
-					t.Fatalf("the test could read only %d commands and flags of %s", len(was), program)
-				}
-				for _, name := range slices.Sorted(maps.Keys(was)) {
-					if now, ok := is[name]; !ok {
-						t.Errorf("%s does not exist now", name)
-					} else if now != was[name] {
-						t.Errorf("%s was %s, and is %s now", name, was[name], now)
-					}
-				}
+	oldCoordd, oldCoordctl := daemons.BuildRelease(t, releaseCommit)
+	for _, program := range []string{oldCoordd, oldCoordctl} {
+		was := usage{}
+		was.read(t, program)
+		if len(was) < 10 {
+			t.Fatalf("the test could read only %d commands and flags of %s", len(was), program)
+		}
+		for _, name := range slices.Sorted(maps.Keys(was)) {
+			if now, ok := is[name]; !ok {
+				t.Errorf("%s does not exist now", name)
+			} else if now != was[name] {
+				t.Errorf("%s was %s, and is %s now", name, was[name], now)
 			}
-		})
+		}
 	}
 }
 

@@ -2,7 +2,6 @@ package compat
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -10,75 +9,40 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
-// TestRollingUpgrade replaces the nodes of the first release one by one, while clients hold locks and permits.
-// Until the last node is replaced, leaders of both versions refuse all that old nodes could not apply.
-// Then all of it works, and the holds are still there and have slots.
+// TestRollingUpgrade replaces the nodes of the previous release one by one, while clients hold locks and permits.
+// The mixed cluster keeps the release's state machine version and features, under an old leader and under a new one,
+// and all nodes compute the same state. After the last node, the cluster uses the current version, which can be
+// the same.
 func TestRollingUpgrade(t *testing.T) {
-	needReleases(t, releases[0])
+	needRelease(t)
 	coordd, coordctl := present(t)
-	oldCoordd, oldCoordctl := daemons.BuildRelease(t, releases[0].commit)
 	for engine, flags := range engines {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-			u := startUpgrade(t, oldCoordd, oldCoordctl, flags)
-			checkHolds := u.takeHolds()
-			nodes := u.cluster.Nodes()
-			last := nodes[len(nodes)-1]
-			u.wantListed(coordctl)
-			u.wantRefusals(last)
-			for _, n := range nodes[:len(nodes)-1] {
-				u.replace(n, coordd)
-				u.wantRefusals(last)
-				u.wantRefusals(n)
-			}
-			u.replace(last, coordd)
-			u.awaitVersion(machine.Version)
-			u.wantFeatures()
-			checkHolds()
-			u.wantListed(oldCoordctl)
-		})
-	}
-}
-
-// TestRollingUpgradeOfLaterReleases replaces the nodes of the releases that have the features of
-// TestRollingUpgrade. These work while the cluster is mixed, under an old leader and under a new one, and all
-// nodes get the same state.
-func TestRollingUpgradeOfLaterReleases(t *testing.T) {
-	later := needReleases(t, releases[1:]...)
-	coordd, coordctl := present(t)
-	for _, r := range later {
-		oldCoordd, oldCoordctl := daemons.BuildRelease(t, r.commit)
-		for engine, flags := range engines {
-			for leader, kind := range []string{"new leader", "old leader"} {
-				t.Run(r.name+"/"+engine+"/"+kind, func(t *testing.T) {
-					t.Parallel()
-					u := startUpgrade(t, oldCoordd, oldCoordctl, flags)
-					u.awaitVersion(r.machine)
-					checkHolds := u.takeHolds()
-					u.wantListed(coordctl)
-					nodes := u.cluster.Nodes()
-					u.replace(nodes[0], coordd)
-					u.makeLeader(nodes[leader])
-					u.wantFeatures()
-					u.replace(nodes[1], coordd)
-					u.replace(nodes[2], coordd)
-					u.awaitVersion(machine.Version)
-					checkHolds()
-					u.wantListed(oldCoordctl)
-				})
-			}
+		for leader, kind := range []string{"new leader", "old leader"} {
+			t.Run(engine+"/"+kind, func(t *testing.T) {
+				t.Parallel()
+				u := startUpgrade(t, flags)
+				checkHolds := u.takeHolds()
+				u.wantListed(coordctl)
+				nodes := u.cluster.Nodes()
+				u.replace(nodes[0], coordd)
+				u.makeLeader(nodes[leader])
+				u.wantFeatures()
+				u.replace(nodes[1], coordd)
+				u.awaitSameState()
+				u.wantVersion(releaseVersion)
+				u.replace(nodes[2], coordd)
+				u.awaitVersion(machine.Version)
+				u.awaitSameState()
+				checkHolds()
+				u.wantListed(u.oldCoordctl)
+			})
 		}
 	}
 }
@@ -93,7 +57,9 @@ type upgrade struct {
 	lease                  *coordv1.Lease // of a session without a stream
 }
 
-func startUpgrade(t *testing.T, oldCoordd, oldCoordctl string, flags []string) *upgrade {
+// startUpgrade starts three nodes of the previous release.
+func startUpgrade(t *testing.T, flags []string) *upgrade {
+	oldCoordd, oldCoordctl := daemons.BuildRelease(t, releaseCommit)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	u := &upgrade{t: t, ctx: ctx, oldCoordd: oldCoordd, oldCoordctl: oldCoordctl}
@@ -104,6 +70,7 @@ func startUpgrade(t *testing.T, oldCoordd, oldCoordctl string, flags []string) *
 	u.client, err = client.Dial(ctx, u.cluster.Target(), client.WithInsecure(), client.WithTTL(time.Minute))
 	testenv.Must(u.t, err)
 	t.Cleanup(func() { _ = u.client.Close() })
+	u.awaitVersion(releaseVersion)
 	u.lease = u.leaderAPI().open("unary")
 	return u
 }
@@ -159,55 +126,6 @@ func (u *upgrade) makeLeader(leader *daemons.Node) *api {
 	return a
 }
 
-// wantRefusals makes a node the leader and tries all new features. Afterwards every node must have
-// applied the whole log.
-func (u *upgrade) wantRefusals(leader *daemons.Node) {
-	a, isOld := u.makeLeader(leader), leader.Binary == u.oldCoordd
-	under := fmt.Sprintf("under %s (old: %t)", leader.Name, isOld)
-	for _, f := range clientFeatures(u.ctx, u.client) {
-		if err := f.use(); !errors.Is(err, errors.ErrUnsupported) {
-			u.t.Errorf("%s %s: %v, want ErrUnsupported", f.name, under, err)
-		}
-	}
-	unary := a.newMethods(u.lease)
-	if !isOld { // old nodes cannot refuse fields that they do not know
-		unary = append(unary, a.newFields(u.lease)...)
-	}
-	for _, f := range unary {
-		err := f.use()
-		if isOld && status.Code(err) != codes.Unimplemented || !isOld && apierror.ReasonOf(err) != coordv1.Reason_REASON_UNFIT {
-			u.t.Errorf("%s %s: %v, want a refusal", f.name, under, err)
-		}
-	}
-	if !isOld { // these reads enter the log, with a kind that old nodes do not know
-		must(a, a.inspect.ListObjects, &coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_LIMITER})
-		_, err := a.inspect.DescribeObject(u.ctx, &coordv1.DescribeObjectRequest{Kind: coordv1.Kind_KIND_LIMITER, Name: "go"})
-		if status.Code(err) != codes.NotFound {
-			u.t.Errorf("describe a limiter %s: %v, want NotFound", under, err)
-		}
-	}
-	u.cancelWait()
-	if slots := a.heldSlots(); len(slots) > 0 {
-		u.t.Errorf("%s the holds have the slots %v, want none yet", under, slots)
-	}
-	u.awaitSameState()
-}
-
-// cancelWait gives up a waiting call. The client then sends End.unused, whatever the version is.
-func (u *upgrade) cancelWait() {
-	ctx, cancel := context.WithCancel(u.ctx)
-	defer cancel()
-	go func() { _, _ = u.client.Mutex("by coordctl").LockContext(ctx) }()
-	waiting := func() int {
-		d, err := u.client.Describe(u.ctx, client.KindLock, "by coordctl")
-		testenv.Must(u.t, err)
-		return len(d.Waiters)
-	}
-	u.await("the call waits", func() bool { return waiting() == 1 })
-	cancel()
-	u.await("the call is cancelled", func() bool { return waiting() == 0 })
-}
-
 // awaitSameState waits until all nodes have applied the same entries, and compares their states.
 func (u *upgrade) awaitSameState() {
 	u.await("all nodes have applied the log", func() bool {
@@ -231,10 +149,20 @@ func (u *upgrade) awaitVersion(version uint64) {
 	}
 }
 
-// wantFeatures uses all new features, with the sessions and the request ids of wantRefusals.
+// wantVersion checks the state machine version of all nodes.
+func (u *upgrade) wantVersion(version uint64) {
+	u.t.Helper()
+	for _, n := range u.cluster.Nodes() {
+		if got := u.status(n).GetMachineVersion(); got != version {
+			u.t.Fatalf("%s uses version %d, want %d", n.Name, got, version)
+		}
+	}
+}
+
+// wantFeatures uses the features of the Go client and the unary API, and compares the nodes' states.
 func (u *upgrade) wantFeatures() {
 	a := u.leaderAPI()
-	for _, f := range slices.Concat(clientFeatures(u.ctx, u.client), a.newMethods(u.lease), a.newFields(u.lease)) {
+	for _, f := range slices.Concat(clientFeatures(u.ctx, u.client), a.unaryMethods(u.lease), a.unaryOptions(u.lease)) {
 		if err := f.use(); err != nil {
 			u.t.Errorf("%s: %v, want success", f.name, err)
 		}
@@ -274,14 +202,10 @@ func (u *upgrade) takeHolds() (check func()) {
 }
 
 // holdWithClient takes a lock with the Go client. check verifies that the cluster still has the same hold, and that
-// a request for the lock notifies the holder if the cluster supported that from the start.
+// a request for the lock notifies the holder.
 func (u *upgrade) holdWithClient() (check func()) {
 	const name = "by client"
-	var options []client.HandleOption
-	if u.status(u.cluster.Nodes()[0]).GetMachineVersion() >= core.VersionOfNotify {
-		options = append(options, client.WithWanted())
-	}
-	hold, err := u.client.Mutex(name, options...).LockContext(u.ctx)
+	hold, err := u.client.Mutex(name, client.WithWanted()).LockContext(u.ctx)
 	testenv.Must(u.t, err)
 	return func() {
 		d, err := u.client.Describe(u.ctx, client.KindLock, name)
@@ -290,12 +214,10 @@ func (u *upgrade) holdWithClient() (check func()) {
 			u.t.Errorf("the lock has the holders %v, want the token %v", d.Holders, hold.Token())
 		}
 		u.leaderAPI().wantHeld(u.lease, name)
-		if len(options) > 0 {
-			select {
-			case <-hold.Wanted():
-			case <-u.ctx.Done():
-				u.t.Error("the holder was not notified of the request")
-			}
+		select {
+		case <-hold.Wanted():
+		case <-u.ctx.Done():
+			u.t.Error("the holder was not notified of the request")
 		}
 	}
 }
@@ -324,7 +246,7 @@ func (u *upgrade) holdWithOldCoordctl(args ...string) (end func() error) {
 	return p.Close
 }
 
-// wantListed checks that a coordctl can show the objects of a cluster that has more or fewer kinds than it knows.
+// wantListed checks that a coordctl can show the objects of a cluster that runs another release.
 func (u *upgrade) wantListed(coordctl string) {
 	for _, command := range []string{"get all", "get all -o json", "describe semaphore gpus", "explain semaphore gpus"} {
 		out := run(u.t, "", coordctl, append(strings.Fields(command), "--endpoints", u.cluster.Target())...)

@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"errors"
 	"path/filepath"
 	"slices"
 	"time"
@@ -61,7 +62,10 @@ func (a *api) fillWanted(n *daemons.Node, lease *coordv1.Lease, prefix string) {
 	testenv.Eventually(a.t, func() error {
 		d, err := c.Describe(a.ctx, client.KindLock, prefix+"awaited")
 		testenv.Must(a.t, err)
-		return ifZero(int64(d.Waiting), "the call is not waiting")
+		if d.Waiting == 0 {
+			return errors.New("the call is not waiting")
+		}
+		return nil
 	})
 }
 

@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
 const (
-	oldRelease = "0bf7213f" // 0.4.0
-	oldVersion = 10         // its state machine version
+	oldRelease = "b101c7f6" // 0.5.0
+	oldVersion = 11         // its state machine version
 
 	leaseTTL      = 20 * time.Second // of all programs; with the default, a busy machine can make them lose their holds
 	rejectionTime = 3 * time.Second  // how long the cluster rejects calls; enough for several retries
@@ -147,7 +148,7 @@ func (w *workload) upgrade() {
 		n.Binary = w.coordd
 		w.restart(n)
 	}
-	w.awaitNodes(func(n nodeStatus) bool { return n.Version > oldVersion && n.Version == n.Latest })
+	w.awaitNodes(func(n nodeStatus) bool { return n.Version == machine.Version })
 	w.checkKept()
 }
 

@@ -181,7 +181,6 @@ type nodeStatus struct {
 	Ready   bool   `json:"ready"`
 	Cluster string `json:"cluster_id"`
 	Version int    `json:"machine_version"`
-	Latest  int    `json:"latest_machine_version"`
 }
 
 func isReady(n nodeStatus) bool { return n.Ready }

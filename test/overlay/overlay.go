@@ -92,20 +92,8 @@ func Write(root, dir string, edits []Edit) (string, error) {
 
 // Checkout writes the source tree of a commit or tag to dir, which must exist. root is the root of
 // the module, whose git history must have the commit.
-//
-// Release 0.1.0 gets the module files of 0.2.0. Among its dependencies, only golang.org/x/sys differs, by one minor
-// version, which would make Go compile gRPC and etcd once more.
 func Checkout(ctx context.Context, root, commit, dir string) error {
-	const release010, release020 = "b9daec5", "ca6b221"
-	if err := extract(ctx, root, commit, dir); err != nil || commit != release010 {
-		return err
-	}
-	return extract(ctx, root, release020, dir, "go.mod", "go.sum")
-}
-
-// extract writes the named files of a commit to dir, or all files if none is named.
-func extract(ctx context.Context, root, commit, dir string, files ...string) error {
-	archive := exec.CommandContext(ctx, "git", append([]string{"-C", root, "archive", commit}, files...)...)
+	archive := exec.CommandContext(ctx, "git", "-C", root, "archive", commit)
 	unpack := exec.CommandContext(ctx, "tar", "-x", "-C", dir)
 	var stderr bytes.Buffer
 	archive.Stderr, unpack.Stderr = &stderr, &stderr

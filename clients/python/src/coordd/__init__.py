@@ -41,7 +41,7 @@ from .sync.values import Map, Once
 try:
     __version__ = _metadata.version("coordd")
 except _metadata.PackageNotFoundError:  # the package runs from its sources
-    __version__ = "0.4.1.dev0"
+    __version__ = "0.5.1.dev0"
 
 __all__ = [
     "AsyncClient", "Barrier", "Change", "Client", "ClientClosed", "Condition", "Deadlock", "Delivery", "Election",

@@ -1,4 +1,4 @@
-// The names that the TypeScript samples in the manual of release 0.3.0 leave undefined.
+// The names that the TypeScript samples in the manual of the previous release leave undefined.
 
 const stopper = new AbortController();
 let linesLeft = Infinity;

@@ -1,5 +1,6 @@
-"""The names that the Python samples in the manual of release 0.3.0 leave undefined."""
+"""The names that the Python samples in the manual of the previous release leave undefined."""
 
+import logging
 import sqlite3
 from collections.abc import Callable
 from types import SimpleNamespace
@@ -30,6 +31,26 @@ def store_token(user: int, token: str, fence: int) -> int:
     return 7
 
 
+def transfer(connection: Connection) -> None:
+    """Begin a transaction."""
+    connection.execute("UPDATE orders SET total = total - 10")
+
+
+def invoice(shop: str) -> int:
+    """Print an invoice under a permit, and return its number."""
+    with client.semaphore(f"printers/{shop}", 4) as permit:
+        billing.print_invoice(7, permit.slot)
+    return 7
+
+
+def print_error(call: Callable[[], object]) -> None:
+    """Print the type of the exception that a call raises."""
+    try:
+        call()
+    except Exception as error:
+        print(type(error).__name__)
+
+
 def serve(handle: Callable[[str], int]) -> None:
     """Handle one request."""
     print("served", handle("pool"))
@@ -49,10 +70,11 @@ async def post(app: Any, path: str) -> None:
 
 
 client = coordd.Client()
+log = logging.getLogger()
 user_id = 42
 users = SimpleNamespace(token=lambda user: "old", store_token=store_token)
 provider = SimpleNamespace(refresh=lambda token, timeout: "new")
-billing = SimpleNamespace(next_number=lambda: 7, print_invoice=lambda number, slot: print("printed", number, slot))
+billing = SimpleNamespace(next_number=lambda token: 7, print_invoice=lambda number, slot: print("printed", number, slot))
 connection = Connection(":memory:")
 connection.executescript("""
     CREATE TABLE orders AS SELECT 42 AS id, 100 AS total;
