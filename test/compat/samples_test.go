@@ -34,7 +34,7 @@ var samples = []sample{
 	{"docs/typescript.md", 1, importLocks, `console.log("token", hold.token);`, `transferred [1-9]\d*n\ntoken [1-9]\d*n`},
 	{"docs/typescript.md", 2, importLocks, "", `published 42 [1-9]\d*n`},
 	{"docs/typescript.md", 3, importLocks, "", `INSERT orders/42 [1-9]\d*\nSELECT\nUPDATE 110\nCOMMIT`},
-	{"docs/typescript.md", 4, "", "console.log(rates);", `trained 0 1\ntrained 0\n\{ USD: 2 \}`},
+	{"docs/typescript.md", 4, "", "console.log(rates);", `trained 0 1\n\{ USD: 2 \}`},
 	{"docs/typescript.md", 5, newClient, "console.log(rates);", `loaded [1-9]\d*n\n\{ USD: 2 \}`},
 	{"docs/typescript.md", 6, newClient + "stopAfter(1);", "", `scheduled [1-9]\d*n\nnobody leads`},
 	{"docs/typescript.md", 7, newClient + "stopAfter(2);", "", `no owner\nno owner`},
