@@ -131,6 +131,9 @@ func (a *api) fill(n *daemons.Node, version uint64) (first, second *coordv1.Leas
 	if version >= core.VersionOfNotify {
 		a.fillVersion10(n, first, teamA+"/")
 	}
+	if version >= core.VersionOfResultData {
+		a.fillVersion11(first, teamA+"/")
+	}
 	if hasQuotas {
 		a.exhaustQuota(first, admin, adminMaps)
 	}
@@ -148,6 +151,9 @@ func (a *api) fill(n *daemons.Node, version uint64) (first, second *coordv1.Leas
 	}
 	if version >= core.VersionOfNotify {
 		a.fillVersion10(n, first, teamB+"/")
+	}
+	if version >= core.VersionOfResultData {
+		a.fillVersion11(first, teamB+"/")
 	}
 	if hasQuotas {
 		a.fillQuotas(first)

@@ -65,6 +65,7 @@ func testRollback(t *testing.T, flags []string) {
 	u.leaderAPI().useTeams(nodes[0], false)
 	u.leaderAPI().useBatches()
 	u.leaderAPI().useWanted(coordctl, nodes[0], first)
+	u.leaderAPI().useVersion11(first)
 }
 
 // replaceAll restarts one node after the other with a binary. The cluster must keep the release's state machine version,

@@ -196,6 +196,9 @@ func TestStoredData(t *testing.T) {
 					a.useBatches()
 					a.useWanted(coordctl, n, first)
 				}
+				if s.hasVersion11() {
+					a.useVersion11(first)
+				}
 			})
 		}
 		t.Run(commit+"/backup", func(t *testing.T) {
