@@ -27,6 +27,10 @@
 // If -faults excludes the upgrade, or if every selected workload requires the current version, the
 // nodes start directly at that version. This rule does not apply to runs that use -release.
 //
+// With -release, all nodes but one start with the previous release's binary, and every second client uses
+// that release too. The mixed cluster serves every workload that the release supports, whether or not the
+// current code has a newer state machine version.
+//
 // # Schedule
 //
 // Faults are injected in random order, and every kind occurs once before any is repeated. Two faults

@@ -133,7 +133,6 @@ func rollingUpgrade(ctx context.Context, h *harness, r *rand.Rand) (string, endF
 		n.Binary = h.binaries.coordd
 	}
 	h.binaries.older = h.binaries.coordd // from now on the cluster uses features that older nodes do not know
-	h.addRedisPorts()
 	target, end, err := rollingRestart(ctx, h, r)
 	h.upgraded = cmp.Or(h.upgraded, history.Now())
 	return target + ", to the newest version", end, err

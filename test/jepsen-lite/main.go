@@ -107,7 +107,7 @@ func parseFlags(args []string, out io.Writer) (settings, error) {
 	f.StringVar(&s.reportDir, "out", "", "`directory` for the report; without it only a failed run writes one")
 	f.BoolVar(&s.keep, "keep", false, "keep histories, logs and data even if the run passes")
 	f.BoolVar(&s.proxies, "proxies", false, "connect the nodes through proxies on loopback instead of namespaces")
-	f.StringVar(&s.release, "release", "", "`commit` or tag of a release that some nodes and clients run")
+	f.StringVar(&s.release, "release", "", "`commit` or tag of the previous release, which some nodes and clients run")
 	f.StringVar(&s.editsFile, "edits", "", "JSON `file` with edits to the sources of nodes and clients; test/planted passes its bugs in it")
 	f.BoolVar(&s.delegation, "delegation", false, "let the clients keep locks that nobody else wants (client.WithDelegation)")
 	f.BoolVar(&s.list, "list", false, "list all faults and workloads, and exit")

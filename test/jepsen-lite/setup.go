@@ -107,9 +107,7 @@ func (h *harness) startNodes(ctx context.Context) error {
 		h.clocks[n.Name] = clock
 		n.Env = append(n.Env, clock.Env())
 	}
-	if h.release == "" || h.upgraded != 0 {
-		h.addRedisPorts()
-	}
+	h.addRedisPorts()
 	if err := h.cluster.Start(ctx); err != nil {
 		return err
 	}
@@ -118,13 +116,10 @@ func (h *harness) startNodes(ctx context.Context) error {
 	return err
 }
 
-// addRedisPorts gives the nodes a port for Redis clients from their next start on, unless they have one. A release
-// may not know the flag. The seed decides whether none of the nodes has --redis-queue, or all, or every second one.
+// addRedisPorts gives the nodes a port for Redis clients. The seed decides whether none of the nodes has
+// --redis-queue, or all, or every second one.
 func (h *harness) addRedisPorts() {
 	for i, n := range h.cluster.Nodes() {
-		if slices.Contains(n.Args, "--listen-redis") {
-			continue
-		}
 		listen, _ := h.hosts[n.Name].RedisAddresses()
 		n.Args = append(n.Args, "--listen-redis", listen)
 		if h.seed%3 == 1 || h.seed%3 == 2 && i%2 == 0 {
