@@ -74,7 +74,10 @@ log = logging.getLogger()
 user_id = 42
 users = SimpleNamespace(token=lambda user: "old", store_token=store_token)
 provider = SimpleNamespace(refresh=lambda token, timeout: "new")
-billing = SimpleNamespace(next_number=lambda token: 7, print_invoice=lambda number, slot: print("printed", number, slot))
+billing = SimpleNamespace(
+    next_number=lambda token: 7,
+    print_invoice=lambda number, slot: print("printed", number, slot),
+)
 connection = Connection(":memory:")
 connection.executescript("""
     CREATE TABLE orders AS SELECT 42 AS id, 100 AS total;
