@@ -53,8 +53,8 @@ export interface Call {
   steals?: boolean;
   /** If the call is given up, a grant that crosses is given back as unused before the call ends. */
   giveBack?: boolean;
-  /** The hold has a lock-delay. */
-  delayed?: boolean;
+  /** The lock delay of the hold, in ms. */
+  lockDelay?: number | undefined;
   /**
    * The call stands for the callers of a flight. It names no lineage and ignores a shutdown, which concern each caller.
    * It and its hold outlast the outage limit, because another session would not get the result.
@@ -171,15 +171,17 @@ export class Calls {
     return objects;
   }
 
-  /** Refuses new work, and reports whether all holds have ended within so many ms. */
-  drain(grace: number): Promise<boolean> {
+  /** Refuses new work, waits up to so many ms for all holds to end, and closes. It reports whether they ended in time. */
+  async shutdown(grace: number): Promise<boolean> {
     this.#draining.abort(new ClientClosedError("the client is shutting down; to finish work in progress, pass the signal of an existing hold"));
-    return within(grace, this.scopes.idle().then(() => true)).catch(() => false).finally(keepAlive());
+    const finished = await within(grace, this.scopes.idle().then(() => true)).catch(() => false).finally(keepAlive());
+    await this.close(!finished);
+    return finished;
   }
 
-  async close(): Promise<void> {
+  async close(timedOut = false): Promise<void> {
     this.#closed.abort(new ClientClosedError("the client is closed; create a new one"));
-    await this.#pool.close();
+    await this.#pool.close(timedOut);
     this.transport.close();
     this.scopes.close();
   }
@@ -294,11 +296,11 @@ export class Calls {
   }
 
   #grant({ call, trace }: Run<unknown>, session: Session, requestId: string, answer: Granted): Grant {
-    const { what, site, delayed = false } = call;
+    const { what, site, lockDelay = 0 } = call;
     const { seq = "0" } = answer;
     const named = site === undefined || seq === "0" ? undefined : { session_id: session.id, seq, site };
     session.unused = undefined;
-    session.delayed = delayed;
+    session.lockDelay = lockDelay;
     trace?.granted(answer);
     return { what, pool: this.#pool, session, requestId, scopes: this.scopes, named, trace, draining: this.draining };
   }

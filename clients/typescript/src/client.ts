@@ -23,7 +23,7 @@ export class Client {
   readonly #calls: Calls;
   /** The calls of all flights, by the name of their once, so that a program need not keep its handles. */
   readonly #flights = new Map<string, SharedCall>();
-  #drained: Promise<boolean> | undefined;
+  #shutdown: Promise<boolean> | undefined;
   #closed: Promise<void> | undefined;
   readonly locks: LockManager;
 
@@ -88,8 +88,11 @@ export class Client {
 
   /**
    * Shuts down gracefully. The client stops taking new work, waits up to `grace` ms (default: 20 s) for all holds to be
-   * released, and then closes. Resolves to true if the holds were released in time. Unfinished jobs are requeued
-   * without increasing their attempt count.
+   * released, and then closes. Resolves to true if the holds were released in time.
+   *
+   * When the grace period expires, the signals of the remaining holds abort, and their work gets two more seconds to
+   * stop. Unfinished jobs are then requeued without increasing their attempt count. All other holds stay held until
+   * they are released or the process exits, but no longer keep the process alive.
    *
    * During the shutdown, new acquisitions reject with a ClientClosedError. Two exceptions let work in progress finish.
    * A call is allowed if it comes from a `Queue.work`, `Election.run` or `Flight.do` callback. It is also allowed if it
@@ -98,16 +101,14 @@ export class Client {
    * Do not await this method while holding a lock or any other object: the shutdown waits for you to release it.
    */
   async shutdown(options?: { grace?: number | undefined }): Promise<boolean> {
-    const finished = await (this.#drained ??= this.#calls.drain(graceOf(check.options(options).grace)));
-    await this.close();
-    return finished;
+    return (this.#shutdown ??= this.#calls.shutdown(graceOf(check.options(options).grace)));
   }
 
   /**
    * Closes the client immediately. Pending calls reject with a ClientClosedError, and all holds are marked as lost.
    *
-   * A hold might still be in use by a callback, an `await using` block or a `for await` body. In that case, it is
-   * released when that code finishes or the lease expires. All other holds are released immediately.
+   * A hold might still be in use by a callback, an `await using` block or a `for await` body. In that case, it stays
+   * held until that code finishes or the process exits. All other holds are released immediately.
    *
    * This method waits up to two seconds for running code to finish. It never rejects.
    */

@@ -11,7 +11,7 @@ export const LOSSES = {
   unrenewed: "the lease renewal thread exited",
   unknown: "an operation on it had an unknown outcome",
   replaced: "the cluster was restored or replaced",
-  closed: "the client has closed its session",
+  closed: "the client was closed",
 };
 export type Loss = keyof typeof LOSSES;
 
@@ -62,9 +62,12 @@ export class Deadline {
     return this.#lifetime - this.#age();
   }
 
-  /** Returns the ms until the cluster may expire the lease. */
-  untilExpiry(): number {
-    return this.ttl - this.#age();
+  /** Returns the ms that work has left to stop, if it is told of the loss now (rule K30). */
+  timeToStop(lockDelay: number): number {
+    const { ttl } = this;
+    const margin = Math.min(Math.max(ttl / 50, 100), ttl / 20);
+    const gone = this.loss() === "over" || this.loss() === "replaced";
+    return Math.max(gone ? 0 : ttl + 0.98 * lockDelay - this.#age(), ttl / 10) - margin;
   }
 
   /** Looks at the clocks, and returns why the session is lost, if it is. */

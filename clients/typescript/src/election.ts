@@ -131,7 +131,7 @@ export class Election {
       queue: [name],
       subject: { kind: "election", name, mode: "exclusive" },
       site,
-      delayed: lockDelay !== undefined,
+      lockDelay: options.lockDelay,
       ...waitOf(options),
     };
   }

@@ -11,8 +11,8 @@ export interface Events {
   /** A hold was lost for a reason other than closing the client. */
   lost: { object: string; reason: string };
   /**
-   * A callback or block is still running although its hold was lost and the lease has expired. Until it returns,
-   * `Election.run` does not campaign again, and `Queue.work` does not reuse the job's slot.
+   * A callback or block is still running although its hold was lost and another client can now acquire it. Until it
+   * returns, `Election.run` does not campaign again, and `Queue.work` does not reuse the job's slot.
    */
   overrun: { object: string };
   /** The client switched to a cluster that was restored from a backup. */

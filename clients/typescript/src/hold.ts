@@ -1,8 +1,8 @@
-// What locks, permits, leaderships and deliveries have in common: their loss (rule K7) and their release (rules K5 and K10).
+// What locks, permits, leaderships and deliveries have in common: their loss (rules K7 and K30) and their release (rules K5 and K10).
 
 import { type Grant, outcomeUnknown, RESULTS } from "./calls.js";
 import { onAbort } from "./cancellation.js";
-import { LOSSES } from "./deadline.js";
+import { type Loss, LOSSES } from "./deadline.js";
 import "./dispose.js";
 import { HoldLostError, isRefusal, type OutcomeUnknownError } from "./errors.js";
 import { publish } from "./events.js";
@@ -10,16 +10,14 @@ import type { Scope } from "./scopes.js";
 import { SessionLost } from "./session.js";
 import { afterSilence, briefly, ignore, keepAlive } from "./waiting.js";
 
-/** The minimum time that code has to react to a loss before it is reported as an overrun. */
-const OVERRUN_GRACE = 1000;
-
-/** One acquisition of an object. It keeps the process alive until it is released or lost. */
+/** One acquisition of an object. It keeps the process alive until its signal aborts. */
 export abstract class Hold {
   readonly #grant: Grant;
   readonly #releaseRequest: { path: string; body: object };
   readonly #scope: Scope;
   readonly #closeScope: () => void;
-  readonly #cleanups: (() => void)[];
+  readonly #letExit = keepAlive();
+  readonly #cleanups: (() => void)[] = [];
   #controller: AbortController | undefined;
   #loss: HoldLostError | undefined;
   /** Set if the hold was lost during a change that may have taken effect. */
@@ -27,7 +25,10 @@ export abstract class Hold {
   /** Whether a method has thrown the loss at the program. */
   #lossThrown = false;
   #released: Promise<void> | undefined;
-  #workEnded = ignore;
+  /** Whether a block or a callback runs under the hold, and will end it. */
+  #inUse = false;
+  /** Whether a change that ends the hold is in progress. */
+  #settling = false;
   /** Rejects the result of `run`. */
   #rejectRun: (error: unknown) => void = ignore;
   /** The end of the latest change. A session serves one call at a time (rule K4). */
@@ -39,13 +40,13 @@ export abstract class Hold {
     this.#releaseRequest = { path, body: { [field]: grant.requestId } };
     this.#scope = { signal: undefined, named: grant.named };
     this.#closeScope = grant.scopes.open(this.#scope);
-    this.#cleanups = [keepAlive()];
+    grant.session.keep = (timedOut) => this.#keep(timedOut);
     this.#cleanups.push(onAbort(grant.session.signal, () => this.#onLoss()));
   }
 
   /**
-   * Aborts when the hold is released or lost, or when the `grace` period of its `work` or `run` call expires. If the
-   * hold was lost, the reason is a HoldLostError. Pass this signal to any work that depends on the hold.
+   * Aborts when the hold is released or lost, or when the `grace` period of its `work` or `run` call expires. If the hold
+   * was lost or the client was closed, the reason is a HoldLostError. Pass this signal to any work that depends on the hold.
    */
   get signal(): AbortSignal {
     this.#look();
@@ -91,9 +92,9 @@ export abstract class Hold {
     return () => (this.#lossThrown ? this.#end(true) : this.release());
   }
 
-  /** @internal Notes that a block or a callback will end the hold, so that closing the client does not free it (rule K7). */
+  /** @internal Notes that a block or a callback will end the hold, so that closing the client does not free it (rule K31). */
   beginWork(): void {
-    if (!this.#released) this.#grant.session.work ??= new Promise<void>((resolve) => (this.#workEnded = resolve));
+    this.#inUse = true;
   }
 
   /** @internal Calls the program's function in the span of the hold and, if `tracked`, in its scope. */
@@ -110,14 +111,15 @@ export abstract class Hold {
     return this.#grant.scopes.current().includes(this.#scope);
   }
 
-  /** @internal Aborts the signal, although the hold continues. */
+  /** @internal Aborts the signal, although the hold continues. From now on, only the work keeps the process alive. */
   interrupt(reason: unknown): void {
+    this.#letExit();
     this.#updateController().abort(reason);
   }
 
   /**
    * @internal Runs a callback, and releases the hold when it has ended. After a loss the result rejects at once,
-   * but the session stays until the callback has ended (rule K7).
+   * but the session stays until the callback has ended (rule K30).
    */
   run<T>(callback: () => T, signal?: AbortSignal, tracked?: boolean): Promise<Awaited<T>> {
     const work = async (): Promise<Awaited<T>> => {
@@ -167,16 +169,18 @@ export abstract class Hold {
         throw error;
       }
     };
-    const result = this.#lastChange.then(send);
+    const result = this.#lastChange.then(send).finally(keepAlive());
     this.#lastChange = result.catch(ignore);
     return result;
   }
 
   /** @internal Sends a change that ends the hold. If the change is refused, the hold continues. */
   protected async settle(path: string, field: string, body: object): Promise<void> {
+    this.#settling = true;
     try {
       await this.change(path, field, body);
     } catch (error) {
+      this.#settling = false;
       if (this.lost) await this.#end(false);
       throw error;
     }
@@ -191,30 +195,33 @@ export abstract class Hold {
     return this.#loss;
   }
 
+  /** Gives notice that the client is closing, and reports whether work may still be running under the hold (rule K31). */
+  #keep(timedOut: boolean): boolean {
+    if (this.#released || this.#settling || !(this.#inUse || timedOut)) return false;
+    this.#notify("closed");
+    return true;
+  }
+
   #onLoss(): void {
-    const loss = this.#grant.session.loss() ?? "over";
-    const reason = this.#grant.session.explain(loss);
-    this.#loss = new HoldLostError(`${this.#grant.what} was lost: ${reason}; stop any work that depends on it`, loss === "revoked");
+    const { session, what } = this.#grant;
+    const loss = session.loss() ?? "over";
+    const overrun = (): void => publish("overrun", { object: what });
+    if (loss !== "closed" && this.#inUse) this.#cleanups.push(afterSilence(session.deadline.timeToStop(session.lockDelay), overrun));
+    this.#notify(loss);
+    if (loss !== "closed") publish("lost", { object: what, reason: LOSSES[loss] });
+  }
+
+  /** Tells the work to stop. Only the first notice counts. */
+  #notify(loss: Loss): void {
+    if (this.#loss) return;
+    const { session, what, trace, draining } = this.#grant;
+    this.#loss = new HoldLostError(`${what} was lost: ${session.explain(loss)}; stop any work that depends on it`, loss === "revoked");
     this.#closeScope();
-    this.#cleanUp();
+    trace?.end(this.#loss);
     // The loss interrupts a change in progress, whose outcome must not look like a failure.
     void this.#lastChange.then(() => this.#rejectRun(this.#unknown ?? this.#loss));
-    if (loss !== "closed") this.#watchForOverrun();
-    this.#updateController().abort(this.#loss);
-    if (loss !== "closed") publish("lost", { object: this.#grant.what, reason: LOSSES[loss] });
-    else if (this.#grant.draining.aborted) this.cutOff();
-  }
-
-  /** Reports code that ignores the loss, because it blocks its leader loop or one of its worker's slots. */
-  #watchForOverrun(): void {
-    const { session, what } = this.#grant;
-    if (!session.work) return;
-    this.#cleanups.push(afterSilence(Math.max(session.deadline.untilExpiry(), OVERRUN_GRACE), () => publish("overrun", { object: what })));
-  }
-
-  #cleanUp(): void {
-    for (const cleanup of this.#cleanups) cleanup();
-    this.#grant.trace?.end(this.#loss);
+    if (loss === "closed" && draining.aborted) this.cutOff();
+    this.interrupt(this.#loss);
   }
 
   /** Returns the controller of `signal`, and aborts it after a release. It is made on demand, because it is costly. */
@@ -229,7 +236,9 @@ export abstract class Hold {
     if (!this.#released) {
       this.#released = briefly(this.#finish(needsRelease));
       this.#scope.named = undefined;
-      this.#cleanUp();
+      for (const cleanup of this.#cleanups) cleanup();
+      this.#letExit();
+      this.#grant.trace?.end(this.#loss);
       if (this.#controller) this.#updateController();
     }
     return this.#released;
@@ -240,7 +249,7 @@ export abstract class Hold {
     if (needsRelease) session.pauseRenewals();
     try {
       await this.#lastChange;
-      if (session.loss()) throw session.signal.reason;
+      if (this.#loss ?? session.loss()) throw new SessionLost();
       if (needsRelease) {
         await session.send(this.#releaseRequest);
         session.resumeRenewals();
@@ -250,6 +259,5 @@ export abstract class Hold {
       await pool.discard(session);
     }
     this.#closeScope(); // only now, because a shutdown must not cut the release short
-    this.#workEnded();
   }
 }

@@ -7,6 +7,7 @@ import { HoldLostError, RevokedLock } from "./errors.js";
 import { Hold } from "./hold.js";
 import { Throttle } from "./loops.js";
 import { type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
+import { duration } from "./protocol.js";
 import { type LocalRequest, type LockManagerSnapshot, type LockMode, type QueryOptions, snapshot } from "./query.js";
 import { steal } from "./steal.js";
 
@@ -136,7 +137,7 @@ export class LockManager {
     const call: Call = {
       what: `lock ${JSON.stringify(name)}${names.length > 1 ? ` with ${names.length - 1} more` : ""}`,
       path: "locks:lock",
-      body: { names, shared: mode === "shared", note, min_hold: minHold, lock_delay: lockDelay },
+      body: { names, shared: mode === "shared", note, min_hold: minHold, lock_delay: lockDelay > 0 ? duration(lockDelay) : undefined },
       queue: names.toSorted(),
       timeout: request.timeout,
       signal: request.signal,
@@ -146,7 +147,7 @@ export class LockManager {
       subject: { kind: "lock", name, mode },
       site,
       giveBack: minHold !== undefined,
-      delayed: lockDelay !== undefined,
+      lockDelay,
     };
     const acquire = (call: Call): Promise<LockHold> =>
       calls.acquire(call, ({ token }: { token: string }, grant) => new LockHold(grant, names, mode, BigInt(token)));
@@ -190,7 +191,7 @@ interface LockRequest {
   ifAvailable: boolean;
   steal: boolean;
   minHold: string | undefined;
-  lockDelay: string | undefined;
+  lockDelay: number;
 }
 
 function parseAll(names: unknown, options: LockOptions | undefined): LockRequest {
@@ -235,6 +236,6 @@ function parse(givenNames: unknown[], given: LockOptions | undefined): LockReque
   const note = check.text("note", options.note ?? "", 4096);
   for (const name of names) check.name("the lock name", name);
   const minHold = durationOf("minHold", options.minHold, 0, check.DAY);
-  const lockDelay = durationOf("lockDelay", options.lockDelay, 0, check.DAY);
+  const lockDelay = options.lockDelay === undefined ? 0 : check.number("lockDelay (ms)", options.lockDelay, 0, check.DAY);
   return { names, mode, note, ifAvailable, steal, minHold, lockDelay, timeout, signal };
 }

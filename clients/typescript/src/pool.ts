@@ -58,8 +58,8 @@ export class Pool {
 
   /** Takes back a session that holds nothing and has no call. */
   put(session: Session): void {
-    session.work = session.unused = undefined;
-    session.delayed = false;
+    session.keep = session.unused = undefined;
+    session.lockDelay = 0;
     if (session.doubtful || session.loss()) {
       void this.discard(session);
     } else if (!this.#waiters.serve(session)) {
@@ -77,14 +77,18 @@ export class Pool {
     this.#closing.delete(closing);
   }
 
-  /** Ends all sessions. One under which a block or a callback runs is closed only when that has ended (rule K7). */
-  async close(): Promise<void> {
+  /**
+   * Closes all sessions, except those under which work may still be running. These are renewed until their holds are released
+   * (rule K31). `timedOut` says that the grace period of a shutdown has expired.
+   */
+  async close(timedOut: boolean): Promise<void> {
     const sessions = [...this.#live.values()];
-    this.loseAll("closed");
-    const ends = sessions.map((session) => session.work ?? this.discard(session));
-    await briefly(Promise.allSettled([...ends, ...this.#closing]));
+    for (const session of sessions) if (!session.keep?.(timedOut)) void this.discard(session);
+    await briefly(Promise.all([...sessions.map(({ closed }) => closed), ...this.#closing]));
+    const jobs = [...this.#live.values()].filter(({ unused }) => timedOut && unused !== undefined);
+    await Promise.all(jobs.map((session) => this.discard(session)));
     clearTimeout(this.#renewerTimer);
-    if (this.#renewer) await briefly(this.#renewer.close()); // the thread ends only after a lookup that it has begun
+    if (this.#renewer && this.#live.size === 0) await briefly(this.#renewer.close()); // the thread ends only after a lookup that it has begun
   }
 
   loseAll(loss: Loss): void {
@@ -155,7 +159,8 @@ export class Pool {
 
   /** Stops the thread after one TTL without sessions, so that a client that is never closed can be garbage collected. */
   #stopRenewerIfUnused(): void {
-    if (this.#live.size > 0 || this.#opening > 0 || this.closed.aborted) return;
+    if (this.#live.size > 0 || this.#opening > 0) return;
+    if (this.closed.aborted) return void this.#renewer?.close();
     clearTimeout(this.#renewerTimer);
     this.#renewerTimer = setTimeout(() => {
       void this.#renewer?.close();

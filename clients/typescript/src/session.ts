@@ -21,12 +21,12 @@ export interface SessionRequest extends Pick<Request, "path" | "wait" | "signal"
 export class Session {
   /** Whether one of its requests was ever in doubt. Such a session is not used again (rule K4). */
   doubtful = false;
-  /** Set while a block or a callback of the program runs under the session's hold. It resolves when the hold has ended. */
-  work: Promise<unknown> | undefined;
+  /** Set while it has a hold. It is called when the client closes, and reports whether the session must stay open (rule K31). */
+  keep: ((timedOut: boolean) => boolean) | undefined;
   /** The id of a call whose grant is given back as unused before the close, so that it costs no attempt and no minimum hold. */
   unused: string | undefined;
-  /** Whether its hold has a lock-delay, which the cluster applies only if the lease ends without a close. */
-  delayed = false;
+  /** The lock delay of its hold in ms, which the cluster applies only if the lease expires without a close. */
+  lockDelay = 0;
   /** Whether its requests are repeated beyond the outage limit, until the session is lost. */
   persistent = false;
   readonly #cluster: string | undefined;
@@ -37,7 +37,10 @@ export class Session {
   /** The addresses of the current node in the last order to the renewal thread. */
   #addresses: readonly string[] | undefined;
   #timer: NodeJS.Timeout | undefined;
-  #closed: Promise<void> | undefined;
+  #closing: Promise<void> | undefined;
+  #onClosed = ignore;
+  /** Resolves when `close` has finished. */
+  readonly closed = new Promise<void>((resolve) => (this.#onClosed = resolve));
 
   constructor(
     private readonly lease: Lease,
@@ -126,11 +129,11 @@ export class Session {
   /** Stops renewing, and tries for one TTL to close the session. If that fails, the lease ends (rule K5). */
   close(ttl: number): Promise<void> {
     this.lose("closed");
-    return (this.#closed ??= this.#close(ttl));
+    return (this.#closing ??= this.#close(ttl).then(this.#onClosed));
   }
 
   async #close(ttl: number): Promise<void> {
-    if (this.delayed && (this.loss() === "expired" || this.loss() === "unrenewed")) return;
+    if (this.lockDelay > 0 && (this.loss() === "expired" || this.loss() === "unrenewed")) return;
     const limit = new Cancellation();
     const cancel = afterSilence(ttl, (error) => limit.abort(error));
     const send = async (path: string, fields?: object): Promise<void> => {
