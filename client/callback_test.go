@@ -66,7 +66,7 @@ func TestReleasesReturnWhenTheLeaseHasEnded(t *testing.T) {
 			return must(jobs.RecvAck(ctx))(t)
 		}
 		failed, rejected := job(), job()
-		permits, leader := must(c.Semaphore("s", 2).AcquireHold(ctx, 2))(t), must(c.Election("t").Campaign(ctx, ""))(t)
+		permits := must(c.Semaphore("s", 2).AcquireHold(ctx, 2))(t)
 		releases := map[string]func(context.Context) error{
 			"Unlock":       must(c.Mutex("m").LockContext(ctx))(t).Unlock,
 			"Resign":       must(c.Election("e").Campaign(ctx, ""))(t).Resign,
@@ -76,7 +76,6 @@ func TestReleasesReturnWhenTheLeaseHasEnded(t *testing.T) {
 			"Fail":         func(ctx context.Context) error { return errOf(failed.Fail(ctx, nil)) },
 			"Reject":       func(ctx context.Context) error { return rejected.Reject(ctx, nil) },
 			"ReleaseSlots": func(ctx context.Context) error { return permits.ReleaseSlots(ctx, 0) },
-			"TransferTo":   func(ctx context.Context) error { return leader.TransferTo(ctx, c.Session().ID) },
 		}
 		cluster.Pause(c)
 		var calls sync.WaitGroup

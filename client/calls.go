@@ -72,21 +72,17 @@ func resultInSession(op string, e clientsession.Event) (*coordv1.Outcome, error)
 }
 
 // change executes an operation on h and waits for the result. If ctx is done before the operation is
-// sent, the operation is cancelled. Set endsHold for operations that release h on success, such as a
-// leadership transfer.
-func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold bool) error {
+// sent, the operation is cancelled.
+func (h *hold) change(ctx context.Context, op string, body *coordv1.Op) error {
 	if ctx.Err() != nil {
 		return contextEnded(ctx, op, nil)
 	}
 	s := h.session
-	c, err := s.startOnHold(ctx, h, body, endsHold)
+	c, err := s.startOnHold(ctx, h, body, false)
 	if err != nil {
 		return opError(op, err)
 	}
 	closed := s.refusal(ctx)
-	if endsHold {
-		closed = s.closed // Shutdown waits for h to end, so let the change finish
-	}
 	return h.boundByLease(ctx, op, func(ctx context.Context) error {
 		e, err := s.awaitEvent(ctx, op, clientsession.ClassChange, c, closed)
 		if err == nil {
@@ -137,9 +133,10 @@ func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, en
 			s.sendEnd(h, true) // the cluster revokes the entire session if a revoked hold is not released
 		}
 		return nil, h.endError()
-	case s.isClosing, !endsHold && s.refuses(ctx):
+	case !endsHold && s.refuses(ctx):
 		return nil, ErrClientClosed
 	case endsHold:
+		s.endUse(h)
 		c.endsHold = h
 		h.pendingEnds.Add(1)
 		c.id = s.protocol.StartEndingHold(h.call.id, body)
@@ -154,7 +151,7 @@ func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, en
 // startUnawaited sends an operation on h without waiting for the result.
 func (s *session) startUnawaited(h *hold, body *coordv1.Op) {
 	s.mu.Lock()
-	if !s.isClosing {
+	if !s.isEnding {
 		s.calls[s.protocol.StartOnHold(h.call.id, body)] = &call{unawaited: &h.request.ref}
 		s.applyEvents()
 	}

@@ -124,9 +124,7 @@ func TestUnknownOutcome(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		a := cluster.Dial()
 		sem := a.Semaphore("s", 2)
-		if err := sem.Acquire(t.Context(), 1); err != nil {
-			t.Fatal(err)
-		}
+		must(sem.AcquireHold(t.Context(), 1))(t)
 		cluster.Pause(a)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

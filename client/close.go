@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -13,15 +12,22 @@ import (
 //
 //  1. drain rejects all calls except those made with a hold's context.
 //  2. endWork rejects all calls and cancels every hold's context, without releasing anything.
-//  3. awaitCallbacks waits for user functions to return.
-//  4. endSession asks the cluster to release everything.
+//  3. awaitWork gives the program a short time to stop.
+//  4. end asks the cluster to release everything. Shutdown postpones this step while a hold is in use.
 
 const closeTimeout = time.Second // for sending the last releases
 
 // Shutdown gracefully shuts down the client. It stops accepting new work and waits until all holds are
-// released and all tasks started by [WaitGroup.Go] or [WaitGroup.GoContext] have finished, or until ctx
-// is done. It then requeues any unacknowledged channel elements and calls [Client.Close]. Requeuing
-// does not count as a failed attempt. If ctx is done first, Shutdown returns the context's error.
+// released and all tasks started by [WaitGroup.Go] or [WaitGroup.GoContext] have finished. It then closes
+// the client.
+//
+// If ctx is done first, Shutdown cancels the context of every hold with [ReasonClosed], and waits for the
+// work to stop as long as [Client.Close] does. It then requeues any unacknowledged channel elements, which
+// does not count as a failed attempt, and returns the context's error.
+//
+// Shutdown never releases a lock, permit, leadership or Once run under running work. The client keeps
+// renewing such holds, and closes itself when the last one is released. If the process exits first, they
+// expire with the lease. To release them regardless, call Close.
 //
 // While Shutdown waits, code that already holds a lock or another [Hold] can finish its work and
 // release the hold. That code can also make new calls, as long as it uses the hold's context. For
@@ -30,26 +36,32 @@ const closeTimeout = time.Second // for sending the last releases
 // All other calls behave as if the client were closed. This includes calls that are already blocked,
 // as well as methods that take no context, such as [Chan.Send].
 //
-// Shutdown does not signal running work to stop. To call Shutdown while you hold a lock, use a
-// separate goroutine. Shutdown blocks until you release that lock.
-func (c *Client) Shutdown(ctx context.Context) error {
+// Shutdown does not signal running work to stop until ctx is done. To call Shutdown while you hold a lock,
+// use a separate goroutine. Shutdown blocks until you release that lock.
+func (c *Client) Shutdown(ctx context.Context) (err error) {
 	s := c.session
 	s.mu.Lock()
 	s.drain()
 	s.isShutDown = true
-	noHolds := s.holds.zero()
 	s.mu.Unlock()
-	select {
-	case <-noHolds:
-	case <-ctx.Done():
-	}
-	var err error
-	select {
-	case <-noHolds: // report success even if ctx is also done
-	default:
+	if !s.awaitZero(ctx, &s.holds, &s.inUse) {
 		err = contextEnded(ctx, "shut down: some holds have not been released or tasks are still running", nil)
 	}
-	return errors.Join(err, c.Close())
+	s.endWork(false)
+	s.awaitWork()
+	s.mu.Lock()
+	keep := s.inUse.n > 0
+	s.mu.Unlock()
+	if !keep {
+		s.end()
+		return err
+	}
+	s.flush(false)
+	go func() { // ends with the last hold, or with Close
+		s.awaitZero(context.Background(), &s.inUse)
+		s.close()
+	}()
+	return err
 }
 
 // Close cancels the context of every hold with [ReasonClosed], releases the holds and closes the
@@ -59,7 +71,8 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // Before releasing the holds, Close waits for running callbacks to return. A callback is a function
 // passed to any Do method, a [Once], [Election.Run], [Shards.Run], [Chan.Work] or [WaitGroup.Go]. The
 // body of a loop over [Chan.Deliveries] is also treated as a callback. Close cannot wait for code that
-// acquired a lock with Lock or LockContext.
+// acquired a lock with Lock or LockContext. It counts as the program's own release of such a lock, so the
+// lock's loss no longer ends the process.
 //
 // Close waits up to one tenth of the TTL for callbacks to return. The wait is capped at one second,
 // but you can extend it with [WithEndEarly]. Callbacks have the same amount of time to stop when a
@@ -76,12 +89,18 @@ func (c *Client) Close() error {
 }
 
 func (s *session) close() {
-	if !s.endWork() {
+	s.endWork(true)
+	s.awaitWork()
+	s.end()
+}
+
+// end closes the session and stops the goroutines. It is idempotent.
+func (s *session) end() {
+	s.endWork(true)
+	if !s.flush(true) {
 		<-s.closed
 		return
 	}
-	s.awaitCallbacks()
-	s.endSession()
 	s.stop()
 	s.wg.Wait()
 	s.conn.removeSession(s)
@@ -113,14 +132,12 @@ func (s *session) drain() {
 	}
 }
 
-// endWork starts rejecting all calls, and cancels the contexts of the session and its holds. It
-// returns false if it has already been called.
-func (s *session) endWork() bool {
+// endWork starts rejecting all calls, and cancels the contexts of the session and its holds. If release is
+// true, the program has given up its holds. Otherwise they remain in use, and those that have no context
+// remain valid.
+func (s *session) endWork(release bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.isClosing {
-		return false
-	}
 	s.drain()
 	s.protocol.Advance(s.clock.now()) // report expired holds as expired, not as lost because of Close
 	for _, c := range s.calls {
@@ -129,42 +146,78 @@ func (s *session) endWork() bool {
 		}
 	}
 	s.applyEvents()
-	s.isClosing = true
-	close(s.closing)
+	if !s.isClosing {
+		s.isClosing = true
+		close(s.closing)
+	}
 	for _, c := range s.calls {
-		if c.hold != nil && c.hold.lease != nil {
-			s.loseHold(c.hold, clientsession.ReasonClosed)
+		if h := c.hold; h != nil && h.lease != nil && (release || !h.from.syncStyle) {
+			s.loseHold(h, clientsession.ReasonClosed)
+			if release {
+				s.endUse(h)
+			}
+		}
+	}
+	if release {
+		for h := range s.stopBy {
+			s.endUse(h)
 		}
 	}
 	s.applyEvents()
 	s.wakeSender()
+}
+
+// awaitWork waits for user functions to return and for holds to be released, while the client continues
+// to renew its lease. The program gets the same amount of time to stop as it does when a lease is lost.
+func (s *session) awaitWork() {
+	s.mu.Lock()
+	limit := s.protocol.StopTime()
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	s.awaitZero(ctx, &s.callbacks, &s.inUse)
+}
+
+// awaitZero waits for each counter in turn to reach zero, and reports whether they did before ctx was
+// done. A closed client has nothing left to wait for.
+func (s *session) awaitZero(ctx context.Context, counters ...*counter) bool {
+	for _, c := range counters {
+		s.mu.Lock()
+		zero := c.zero()
+		s.mu.Unlock()
+		select {
+		case <-zero:
+		case <-s.closed:
+		case <-ctx.Done():
+			select {
+			case <-zero: // report success even if ctx is also done
+			default:
+				return false
+			}
+		}
+	}
 	return true
 }
 
-// awaitCallbacks waits for user functions to return, while the client continues to renew its lease.
-// The functions get the same amount of time to stop as they do when a lease is lost.
-func (s *session) awaitCallbacks() {
-	s.mu.Lock()
-	returned, limit := s.callbacks.zero(), time.NewTimer(s.protocol.StopTime())
-	s.mu.Unlock()
-	defer limit.Stop()
-	select {
-	case <-returned:
-	case <-limit.C:
-	}
-}
-
-// endSession releases any interrupted jobs, asks the cluster to close the session, and waits for the
-// response.
-func (s *session) endSession() {
+// flush requeues any interrupted jobs, and waits for the cluster to confirm all releases so far. If leave
+// is true, it also asks the cluster to close the session. It returns false if that was already requested.
+func (s *session) flush(leave bool) bool {
 	last := &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
+	if s.isEnding {
+		s.mu.Unlock()
+		return false
+	}
 	for _, c := range s.calls {
 		if c.hold != nil && s.interrupts(c.hold) {
 			s.protocol.EndUnused(c.id)
 		}
 	}
-	last.id, s.isEnding = s.protocol.Close(), true
+	if leave {
+		last.id, s.isEnding = s.protocol.Close(), true
+	} else {
+		last.id = s.protocol.Start(clientsession.ClassRead, noopOp())
+	}
 	s.calls[last.id] = last
 	s.applyEvents()
 	s.mu.Unlock()
@@ -176,6 +229,7 @@ func (s *session) endSession() {
 	case <-last.done:
 	case <-t.C:
 	}
+	return true
 }
 
 // interrupts reports whether h is a job that was interrupted by a graceful shutdown. Such a job is

@@ -162,12 +162,14 @@ func (h HoldID) parse() (holdRef, error) {
 	return holdRef{parts[0], holdID{session, seq}}, nil
 }
 
-// An origin records where a request was made. For methods that take no context, only the callers field
-// is set.
+// An origin records where a request was made. For methods that take no context, only the callers and
+// syncStyle fields are set.
 type origin struct {
 	ctx     context.Context //nolint:containedctx // Hold.Context inherits its values
 	callers [4]uintptr      // the call stack, for a DeadlockError and for watchOwner
 	trace   []byte          // context of the hold's span, or nil
+
+	syncStyle bool // the program gets neither a context nor a Hold, so it cannot be told about a loss
 
 	lineage []*coordv1.NamedHold // the holds that ctx carries
 	site    string               // file:line of the call; set only if there is a lineage
@@ -176,6 +178,7 @@ type origin struct {
 // callOrigin returns the origin for mustAcquire and tryAcquire.
 func callOrigin() (o origin) {
 	runtime.Callers(4, o.callers[:]) // skip Callers, callOrigin, its caller and the handle's method
+	o.syncStyle = true
 	return o
 }
 

@@ -223,6 +223,7 @@ func (s *session) endIdle(h *hold) {
 	if h.setReleased() {
 		s.holds.done()
 	}
+	s.endUse(h)
 	s.protocol.End(h.call.id)
 }
 

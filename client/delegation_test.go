@@ -304,7 +304,7 @@ func TestCondWaitWithDelegatedLock(t *testing.T) {
 // one has waited on a cond, and now has the lock of the next session. All of them go on.
 func TestLockLostWhilePassedOn(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-		a := cluster.Dial(client.WithDelegation(), client.WithTTL(time.Second))
+		a := cluster.Dial(client.WithDelegation(), client.WithTTL(time.Second), client.WithOnLost(func(*client.LostError) {})) // the pass takes 5 s
 		mu := a.Mutex("m")
 		var all sync.WaitGroup
 		all.Go(func() {

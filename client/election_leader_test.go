@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -249,65 +250,94 @@ func TestTransfer(t *testing.T) {
 	})
 }
 
-// Until TransferTo has its answer the old leader does not take itself for the leader. It processes
-// the answer even if ctx has ended before.
-func TestTransferUnanswered(t *testing.T) {
-	for name, c := range map[string]struct{ waits, sent bool }{
-		"done":       {waits: true, sent: true},
-		"refused":    {waits: false, sent: true},
-		"never sent": {waits: true, sent: false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-				a, b := cluster.Dial(client.WithTTL(time.Hour)), cluster.Dial()
-				e := a.Election("e")
-				l := campaign(t, e, "a")
-				var won <-chan *client.Leadership
-				if c.waits {
-					won = candidate(t, cluster, b.Election("e"), "b", 1)
-				}
-				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-				defer cancel()
-				if c.sent {
-					cluster.Pause(a)
-				} else {
-					cluster.Node(0).Kill()
-					synctest.Wait()
-				}
-				under := make(chan error, 1)
-				time.AfterFunc(time.Second/2, func() { under <- l.Err() })
-				err := l.TransferTo(ctx, b.Session().ID)
-				wantErr(t, err, context.DeadlineExceeded)
-				wantErr(t, <-under, client.ErrReleased)
-				if errors.Is(err, client.ErrUnknown) != c.sent {
-					t.Errorf("the request was sent: %v, but the error is %v", c.sent, err)
-				}
-				if c.sent {
-					wantErr(t, l.Err(), client.ErrReleased)
-					wantErr(t, e.IsLeader(t.Context()), client.ErrReleased)
-					if l.Context().Err() != nil {
-						t.Error("Context has ended before the answer")
-					}
-					cluster.Resume(a)
-				} else {
-					cluster.Node(0).Restart()
-				}
-				time.Sleep(10 * time.Second)
-				if c.waits && c.sent {
-					wantErr(t, l.Err(), client.ErrReleased)
-					wantErr(t, l.Context().Err(), context.Canceled)
-					wantLeader(t, b, "b")
-					return
-				}
-				if err := errors.Join(l.Err(), e.IsLeader(t.Context()), l.Context().Err(), l.Resign(t.Context())); err != nil {
-					t.Errorf("the leader should have stayed: %v", err)
-				}
-				if c.waits {
-					<-won
-				}
-			})
+// transferHalfway starts a transfer from a new client to b, and returns when the transfer is about to be
+// sent. The network then stalls until resume is called.
+func transferHalfway(t *testing.T, cluster *coordtest.Cluster, b *client.Client) (l *client.Leadership, withdraw, resume func(), done <-chan error) {
+	link := new(scene)
+	a := cluster.Dial(client.WrapConns(func(c net.Conn) net.Conn { return &gatedConn{Conn: c, x: link, closed: make(chan struct{})} }))
+	t.Cleanup(link.reconnect)
+	l = campaign(t, a.Election("e"), "a")
+	waiting, withdraw := context.WithCancel(t.Context())
+	go b.Election("e").Campaign(waiting, "b") //nolint:errcheck // the tests ask who leads
+	cluster.AwaitWaiters(client.KindElection, "e", 1)
+	synctest.Wait()
+	result := make(chan error, 1)
+	link.reads.shut()
+	go func() { result <- l.TransferTo(l.Context(), b.Session().ID) }()
+	synctest.Wait()
+	testenv.Must(t, l.Context().Err()) // the check is not answered yet
+	link.writes.shut()
+	link.reads.open()
+	synctest.Wait()
+	return l, withdraw, link.reconnect, result
+}
+
+// The leader's work is cancelled before the successor can start. That does not abort the transfer.
+func TestTransferCancelsTheLeaderFirst(t *testing.T) {
+	for _, stall := range []time.Duration{3 * time.Second, 6 * time.Second} {
+		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+			b := cluster.Dial()
+			l, _, resume, done := transferHalfway(t, cluster, b)
+			wantErr(t, l.Context().Err(), context.Canceled)
+			wantErr(t, l.Err(), client.ErrReleased)
+			wantLeader(t, b, "a")
+			ahead := candidate(t, cluster, cluster.Dial().Election("e", client.WithPriority(9)), "c", 2)
+			time.Sleep(stall)
+			resume()
+			if err := <-done; stall < 5*time.Second {
+				testenv.Must(t, err)
+			} else {
+				wantErr(t, err, client.ErrUnknown)
+			}
+			time.Sleep(time.Second)
+			wantLeader(t, b, "b")
+			wantEqual(t, "other leaders", len(ahead), 0)
 		})
 	}
+}
+
+// The error must not match ErrNotFound, which means that the caller is still the leader.
+func TestFailedTransferResigns(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		b := cluster.Dial()
+		_, withdraw, resume, done := transferHalfway(t, cluster, b)
+		withdraw()
+		synctest.Wait()
+		resume()
+		if err := <-done; !errors.Is(err, client.ErrReleased) || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrUnknown) {
+			t.Errorf("TransferTo returned %v", err)
+		}
+		wantHeld(t, b, client.KindElection, "e", 0, 0)
+	})
+}
+
+// If the check gets no response, nothing has changed.
+func TestTransferUnanswered(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		a, b := cluster.Dial(), cluster.Dial()
+		l := campaign(t, a.Election("e"), "a")
+		candidate(t, cluster, b.Election("e"), "b", 1)
+		cluster.Pause(a)
+		if err := l.TransferTo(within(t, time.Second), b.Session().ID); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, client.ErrUnknown) {
+			t.Errorf("TransferTo returned %v", err)
+		}
+		testenv.Must(t, errors.Join(l.Err(), l.Context().Err()))
+		wantErr(t, l.TransferTo(t.Context(), b.Session().ID), client.ErrLost) // does not outwait the lease
+	})
+}
+
+// A description lists only the first 100 candidates.
+func TestTransferToAnUnlistedCandidate(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		a, b := cluster.Dial(), cluster.Dial()
+		l := campaign(t, a.Election("e"), "a")
+		for i := range 100 {
+			candidate(t, cluster, a.Election("e"), "crowd", i+1)
+		}
+		won := candidate(t, cluster, b.Election("e"), "b", 101)
+		testenv.Must(t, l.TransferTo(t.Context(), b.Session().ID))
+		testenv.Must(t, (<-won).Err())
+	})
 }
 
 // If the leader of the cluster dies during a transfer, the leadership is still handed over exactly

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"os"
 	"sync"
 	"testing"
@@ -233,7 +234,7 @@ func ExampleClient_NewSession() {
 	defer stop()
 
 	s, err := c.NewSession(context.Background(), client.WithTTL(30*time.Second), client.WithName("failover"),
-		client.WithOnLost(func(e *client.LostError) { panic(e) }))
+		client.WithOnLost(func(e *client.LostError) { log.Fatal(e) })) // exit at once, instead of panicking at the deadline
 	if err != nil {
 		fmt.Println(err)
 		return

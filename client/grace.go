@@ -15,7 +15,7 @@ import (
 //
 // The grace period applies only to work that has already started. A call that is still waiting for a
 // lock returns immediately. If a hold is lost, the function's context is cancelled without a grace
-// period.
+// period. The end of the grace period releases nothing: the hold is kept until the function returns.
 //
 // The option applies to the Do methods of [Mutex], [RWMutex], [Semaphore] and [Once], and to
 // [Election.Run], [Shards.Run], [WaitGroup.GoContext] and [Chan.Work]. The default is 20 s for Work

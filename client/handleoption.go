@@ -92,6 +92,7 @@ func WithNote(text string) HandleOption {
 // WithLockDelay delays the handover of a lost lock, so that the previous holder's in-flight writes
 // have time to finish. After the loss, nobody can acquire the lock until d has elapsed. Use this
 // option when the data store cannot check a fencing [Token]. The default is 0 and the maximum is 24 h.
+// The delay also gives code under [Mutex.Lock] more time to finish before a loss ends the process.
 //
 // If an operator revokes the lock, the delay starts when the holder releases it. There is no delay
 // after a normal Unlock, after [Client.Close], or after "coordctl unlock --now".

@@ -40,6 +40,7 @@ type hold struct {
 	spanEnded chan struct{} // nil unless the hold is traced
 
 	slots []*coordv1.SlotRange // semaphore slots, excluding those being released; guarded by session.mu
+	inUse bool                 // work may depend on the hold, even if it is lost; guarded by session.mu
 
 	end         atomic.Pointer[holdEnd] // nil while held; set once, with session.mu held
 	pendingEnds atomic.Int32            // in-flight calls that end the hold on success; written under session.mu
@@ -192,6 +193,11 @@ func (h *hold) releaseAndWait(ctx context.Context, mode unlockMode) error {
 			return gaveUp
 		}
 	}
+	return h.revocation()
+}
+
+// revocation returns a *LostError if h was revoked while its release was in flight.
+func (h *hold) revocation() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.revokedMeanwhile != nil {

@@ -12,7 +12,8 @@ import (
 
 // OnceFunc returns a function that calls f only once across all processes that use the same name. As
 // with [sync.OnceFunc], if f panics, every call panics. [OnceValue] and [OnceValues] also return f's
-// results.
+// results. A loss while f is running ends the process, as with [Once.Do]; to handle it instead, use
+// [OnceValueContext].
 //
 // The cluster stores the results as JSON, which must not exceed 64 KiB. Results of type error and
 // panic values are stored as text, so they lose their type and identity. Each process caches the

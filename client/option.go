@@ -40,6 +40,8 @@ type config struct {
 	metadata map[string]string
 	onLost   func(*LostError) // or nil
 
+	onOverrun func(error) // endProcess, unless Dial finds an endpoint.OverrunKey
+
 	delegation bool
 	lazy       bool
 
@@ -142,12 +144,12 @@ func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) O
 	return networkOption(func(n *network) { n.dial, n.lookup = dial, nil })
 }
 
-// WithOnLost registers a callback that runs in a new goroutine whenever a hold is lost. Use it when
-// the work protected by a lock cannot be cancelled. The callback can then log the error and exit the
-// program. It is not called for holds released by Close.
+// WithOnLost registers a callback that runs in a new goroutine whenever a hold is lost. It is not called
+// when Close or Shutdown cancels a hold.
 //
-// By default, Unlock methods that take no context panic if the lock was lost. With this option, they
-// do nothing instead.
+// By default, losing a hold acquired with a method such as [Mutex.Lock] causes a panic: in Unlock, or in
+// the client's own goroutine if Unlock is not called in time. This option disables both panics. The
+// callback must then stop the work or exit the program, unless the work is safe without its lock.
 func WithOnLost(f func(*LostError)) Option { return option(func(c *config) { c.onLost = f }) }
 
 // WithDelegation speeds up locks that one process acquires repeatedly and other processes rarely need.
@@ -179,8 +181,9 @@ func defaults() config {
 		host = "unknown"
 	}
 	return config{
-		ttl:  10 * time.Second,
-		name: strings.ToValidUTF8(filepath.Base(os.Args[0]), "\uFFFD"),
+		onOverrun: endProcess,
+		ttl:       10 * time.Second,
+		name:      strings.ToValidUTF8(filepath.Base(os.Args[0]), "\uFFFD"),
 		metadata: map[string]string{
 			"host": strings.ToValidUTF8(host, "\uFFFD"),
 			"pid":  strconv.Itoa(os.Getpid()),

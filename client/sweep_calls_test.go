@@ -6,6 +6,7 @@ import (
 	"iter"
 	"log/slog"
 	"maps"
+	"time"
 
 	"coordd.dev/client"
 )
@@ -78,7 +79,7 @@ func clientCalls() callTable {
 		},
 		"Client.Ping": func(x *interruptedScene) sweptCall { return sweptCall{do: x.c.Ping} },
 		"Client.Shutdown": func(x *interruptedScene) sweptCall {
-			return sweptCall{local: true, releases: x.at == beforeRequest, do: x.c.Shutdown, block: func() func() {
+			return sweptCall{local: true, releases: x.at == beforeRequest, do: x.c.Shutdown, stopTime: time.Second, block: func() func() {
 				h := x.lock(x.c)
 				return func() { go h.Unlock(background) } //nolint:errcheck // the hold might be lost
 			}}

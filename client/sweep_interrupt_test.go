@@ -37,6 +37,8 @@ type sweptCall struct {
 	callsBack bool // the call runs interruptedScene.callback
 	releases  bool // the call must release its hold, even if its context is done
 	local     bool // the call succeeds on a closed client
+
+	stopTime time.Duration // how long an interrupted call waits for the work that it has cancelled
 }
 
 type callStep string
@@ -167,7 +169,7 @@ func (x *interruptedScene) play(call sweptCall) {
 		wake = call.wake
 	}
 	result := x.interruptCall(call, grant, wake)
-	time.Sleep(x.how.outage)
+	time.Sleep(max(x.how.outage, call.stopTime))
 	if x.at == whileWaiting && (x.how.cancels || x.how.closes) && len(result) == 0 {
 		x.errorf("the call is still waiting")
 	}

@@ -108,6 +108,12 @@ func endings() []ending {
 	}
 	release := func(x *optionScene) { x.release(errStopped) }
 	closeClient := func(x *optionScene) { x.must(x.c.Close()) }
+	shutDown := func(x *optionScene) {
+		closed := start(func() { x.must(x.c.Shutdown(background)) })
+		settle()
+		release(x) // Shutdown waits for it
+		<-closed
+	}
 	all := []ending{
 		{name: "release", end: release},
 		{name: "Close", end: closeClient},
@@ -116,7 +122,7 @@ func endings() []ending {
 		{name: "immediate revocation", loss: true, now: true, end: func(x *optionScene) { x.revokeHold(true) }},
 		// The quick tests stop here.
 		{name: "revocation and Close", loss: true, end: revoked(closeClient)},
-		{name: "revocation and Shutdown", loss: true, end: revoked(func(x *optionScene) { x.must(x.c.Shutdown(background)) })},
+		{name: "revocation and Shutdown", loss: true, end: revoked(shutDown)},
 		{name: "ignored revocation", loss: true, end: revoked(func(*optionScene) { time.Sleep(21 * time.Second) })},
 		{name: "revocation of the session", loss: true, end: func(x *optionScene) { x.revokeSession(false); release(x) }},
 		{name: "immediate revocation of the session", loss: true, now: true, end: func(x *optionScene) { x.revokeSession(true) }},

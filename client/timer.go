@@ -55,7 +55,7 @@ func (c *conn) detectFreeze() {
 	}
 }
 
-// runTimer calls s.advance whenever one of the protocol's deadlines is reached.
+// runTimer calls s.advance and s.checkOverruns whenever a deadline is reached.
 func (s *session) runTimer(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
@@ -66,16 +66,24 @@ func (s *session) runTimer(ctx context.Context) {
 		case <-s.mayBeDue:
 		case <-t.C:
 			s.advance()
+			s.checkOverruns()
 			notify(s.mayConnect)
 		}
 		s.mu.Lock()
 		at, ok := s.protocol.NextDue()
+		if !ok {
+			notify(s.mayConnect) // the previous deadline may have just passed
+		}
+		for _, stopBy := range s.stopBy {
+			if !ok || stopBy < at {
+				at, ok = stopBy, true
+			}
+		}
 		s.mu.Unlock()
 		if ok {
 			t.Reset(max(0, at-s.clock.now()))
 		} else {
 			t.Stop()
-			notify(s.mayConnect) // the previous deadline may have just passed
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
@@ -35,6 +36,7 @@ const (
 // A Cluster is an in-process coordd cluster for tests. Create one with [New] or [NewCluster].
 type Cluster struct {
 	t      testing.TB
+	out    *testOutput
 	logger *slog.Logger
 	engine Engine
 	nodes  []*Node
@@ -67,6 +69,7 @@ func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Cleanup(out.close)
 	c := &Cluster{
 		t:       t,
+		out:     out,
 		logger:  slog.New(slog.NewTextHandler(out, nil)),
 		peers:   hrafttest.NewNetwork(),
 		clients: hrafttest.NewNetwork(),
@@ -125,20 +128,30 @@ func (c *Cluster) stop() {
 // A testOutput forwards logs to the test until the cluster stops, and discards them afterwards. Raft
 // goroutines can log after shutdown, and writing to a finished test's output panics.
 type testOutput struct {
-	mu sync.Mutex
-	w  io.Writer
+	mu     sync.Mutex
+	w      io.Writer
+	closed bool
 }
 
-func (o *testOutput) Write(b []byte) (int, error) {
+func (o *testOutput) Write(b []byte) (n int, err error) {
+	n = len(b)
+	o.whileOpen(func() { n, err = o.w.Write(b) })
+	return n, err
+}
+
+// whileOpen calls f unless the test has ended. A client from NewSession can outlive the test.
+func (o *testOutput) whileOpen(f func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.w.Write(b)
+	if !o.closed {
+		f()
+	}
 }
 
 func (o *testOutput) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.w = io.Discard
+	o.closed = true
 }
 
 // An Option configures a cluster. See [WithEngine].
@@ -147,6 +160,9 @@ type Option interface{ cluster(*Cluster) }
 // Dial returns a new client with its own session. The client is closed when the test ends. Each client
 // behaves as if it were on a separate machine, so [Cluster.Pause] can disconnect one without affecting
 // the others.
+//
+// If a lock acquired with a method such as Lock is lost and not released in time, the client fails the
+// test instead of ending the process. Pass [client.WithOnLost] if the test expects that loss.
 func (c *Cluster) Dial(opts ...client.Option) *client.Client {
 	c.t.Helper()
 	c.mu.Lock()
@@ -168,6 +184,9 @@ func (c *Cluster) Dial(opts ...client.Option) *client.Client {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
+	ctx = context.WithValue(ctx, endpoint.OverrunKey{}, func(err error) {
+		c.out.whileOpen(func() { c.t.Errorf("coordtest: outside a test, %s would panic: %v", host, err) })
+	})
 	cl, err := client.Dial(ctx, strings.Join(addrs, ","), opts...)
 	if err != nil {
 		c.t.Fatalf("coordtest: dial: %v", err)

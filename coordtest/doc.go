@@ -18,7 +18,8 @@
 //   - [Cluster.Expire] expires a client's session.
 //
 // Methods report errors by failing the test. If a node's state diverges from the rest of the cluster,
-// the node stops and the test fails as well.
+// the node stops and the test fails as well. So does a client that would end the process, because a lock
+// acquired with a method such as Lock was lost and not released in time; see [Cluster.Dial].
 //
 // To connect a Redis client, use [Node.DialRedis].
 //

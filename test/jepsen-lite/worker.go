@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/test/jepsen-lite/history"
 	"coordd.dev/test/jepsen-lite/load"
 )
@@ -85,6 +86,8 @@ func (c workerConfig) dial(ctx context.Context, more ...client.Option) (*client.
 	if c.Delegation {
 		opts = append(opts, client.WithDelegation())
 	}
+	// The loop workload needs Unlock to panic, so it cannot use WithOnLost. A starved worker must survive to record its history.
+	ctx = context.WithValue(ctx, endpoint.OverrunKey{}, func(err error) { logger.Warn("a lock was released late", "err", err) })
 	return client.Dial(ctx, strings.Join(c.Endpoints, ","), append(opts, more...)...)
 }
 

@@ -11,7 +11,7 @@ func differentialBugs() []bug {
 			"client/cond.go", "Name: c.ref.Name, All: all}", "Name: c.ref.Name, All: true}",
 		}}},
 		{"sync-once-panic", "a Once runs again after its function has panicked", catcher, []edit{{
-			"client/once.go", "onceOptions{storePanic: true}", "onceOptions{}",
+			"client/once.go", "onceOptions{syncStyle: true}", "onceOptions{}",
 		}}},
 		{"sync-empty-value", "a struct without exported fields arrives empty", catcher, []edit{{
 			"client/jsoncheck.go", "(guarded || !value.IsZero()) {", "guarded {",

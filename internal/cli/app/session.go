@@ -49,6 +49,8 @@ func (a *App) Dial(ctx context.Context, targets []string, name string, more ...c
 	if a.token != nil {
 		ctx = context.WithValue(ctx, endpoint.TokenKey{}, a.token)
 	}
+	// Only bench uses Lock. It protects no work, and counts a lost lock as an error.
+	ctx = context.WithValue(ctx, endpoint.OverrunKey{}, func(error) {})
 	opts := append(a.connectionOptions(),
 		client.WithName(strings.ToValidUTF8(name, "\uFFFD")),
 		client.WithLogger(slog.New(retryLog{slog.DiscardHandler, a.Stderr})),

@@ -89,6 +89,20 @@
 //
 // A session's TTL never changes.
 //
+// A10. Some work cannot be told that its hold is lost, so the client ends the process if that work still
+// runs at its deadline. The deadline is the start of the last successful renewal, plus the TTL and 98% of
+// the lock delay, minus an exit margin. That margin is TTL/50, raised to 100 ms but never above TTL/20.
+// The process therefore ends before the next grant if clock rates differ by less than 2%.
+//
+// After a late notice, such as a suspension, the work still gets TTL/10 minus the exit margin. The same
+// applies, without the lock delay, if the cluster reports that the hold is gone while the lease is valid.
+//
+// A Recalled hold has no deadline until it receives Lost. The cluster keeps such a hold until it is
+// released or the lease expires, and continues to renew the lease for up to one TTL (rule A9).
+//
+// While such work runs, the client does not replace the lost session before its lease expires, because
+// that would free the hold early (rule A5).
+//
 // B7. Unlock methods without a context parameter do not wait for the cluster to respond. The cluster
 // still releases the lock before it applies any later call from the same session, and waiting
 // processes acquire the lock in queue order. However, a TryLock in another process might fail for a

@@ -41,6 +41,7 @@ type Session struct {
 
 	notBefore     time.Duration // no session is opened before this time
 	restsForLease bool          // notBefore is the old lease's expiry; a new call cancels this delay
+	workUntil     time.Duration // like notBefore, but set by AwaitWork
 	closeCall     *call         // the Close call, or nil
 	closed        bool          // Close is complete
 }
@@ -124,8 +125,8 @@ func (s *Session) NextDue() (at time.Duration, ok bool) {
 		return s.current.deadline, true
 	case s.isOpen():
 		return min(s.current.deadline, s.renewDue()), true
-	case !s.closed && s.stream.state == streamDown && s.now < s.notBefore:
-		return s.notBefore, true
+	case !s.closed && s.stream.state == streamDown && s.now < s.opensAt():
+		return s.opensAt(), true
 	}
 	return 0, false
 }

@@ -36,7 +36,7 @@ const (
 // has completed, Connect always returns false.
 func (s *Session) Connect(now time.Duration, secret Secret) (a Attach, ok bool) {
 	now = s.Advance(now)
-	if s.closed || !s.isOpen() && now < s.notBefore {
+	if s.closed || !s.isOpen() && now < s.opensAt() {
 		return Attach{}, false
 	}
 	s.stream = stream{epoch: s.stream.epoch + 1, startedAt: now, secret: secret}
