@@ -35,6 +35,9 @@ func sessionCommand(a *app.App) *cobra.Command {
 The session ends when its lease expires, at the latest. With --now, it ends immediately.
 If the client is still running at that point, only fencing tokens protect your data.
 
+This can end the client's process. A Go program that used a method such as Lock panics, and
+a Python program exits with 79, if it does not release its holds in time.
+
 ID is the 16-digit hexadecimal session ID found in "coordctl session ls", "coordctl
 describe" and COORD_SESSION_ID. An ID of any other length is parsed as decimal, the format
 used by the HTTP API.

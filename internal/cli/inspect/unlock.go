@@ -26,6 +26,10 @@ The client is told to stop, and unlock waits for it to release the hold. Its oth
 are unaffected. If the client does not comply within its TTL, its whole session is revoked
 and ends when the lease expires. Two clients thus never believe they both hold the lock.
 
+This can end the holder's process. A Go program that used a method such as Lock panics, and
+a Python program exits with 79, if it still has the hold just before the next client can
+acquire it. Programs that stop their work when they are told keep running.
+
 HTTP clients, including Python and TypeScript, cannot be notified about a single hold, so
 their session is revoked right away. A Redis key is released when its TTL expires.
 

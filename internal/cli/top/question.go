@@ -45,7 +45,10 @@ func (q *question) name() string {
 	}
 }
 
-const fencingWarning = "If the client is still working, only fencing tokens protect your data."
+const (
+	fencingWarning = "If the client is still working, only fencing tokens protect your data."
+	exitWarning    = " A Go or Python program whose work does not stop in time may exit."
+)
 
 // page renders the prompt, including the action's consequences.
 func (q *question) page(l layout) *page {
@@ -88,18 +91,19 @@ func (q *question) effect() string {
 	case q.verb == verbRedrive:
 		return ""
 	case q.verb == verbRevoke && q.now:
-		return "The session ends immediately. " + fencingWarning
+		return "The session ends immediately. " + fencingWarning + exitWarning
 	case q.verb == verbRevoke:
-		return "The client cannot renew its lease, so the session lasts only until the lease expires. A Redis key without a TTL remains unless you force this action."
+		return "The client cannot renew its lease, so the session lasts only until the lease expires." + exitWarning +
+			" A Redis key without a TTL remains unless you force this action."
 	case q.now:
-		return "The hold ends immediately. " + fencingWarning + when(!hold.GetRedis(), " The client's whole session is revoked if "+withoutStream)
+		return "The hold ends immediately. " + fencingWarning + when(!hold.GetRedis(), " The client's whole session is revoked if "+withoutStream+exitWarning)
 	case hold.GetDelayed() != nil:
 		return "Only the lock-delay or minimum hold remains. Nothing changes unless you force this action."
 	case hold.GetRedis():
 		return "The Redis client is not notified, but cannot extend its key. A key without a TTL remains unless you force this action."
 	}
 	return "The client is asked to release the hold. Its whole session is revoked if it fails to comply within " +
-		duration(hold.GetTtl()) + ", or if " + withoutStream
+		duration(hold.GetTtl()) + ", or if " + withoutStream + exitWarning
 }
 
 // An outcome is the result of an action.
