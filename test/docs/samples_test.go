@@ -81,7 +81,7 @@ func TestSamplesShutDownGracefully(t *testing.T) {
 			delete(functions, name)
 			continue
 		}
-		if strings.Contains(text, "file, ok := jobs.Recv()") { // README's first sample leaves the rest to the reader
+		if strings.Contains(text, "file, ok := jobs.Recv()") { // README's second sample leaves the rest to the reader
 			text += "return received(file, ok)\n"
 		}
 		source += fmt.Sprintf("func init() { samples[%q] = func() error {\n%s} }\n", name, text)
