@@ -198,8 +198,8 @@ race-other: ## the rest of race
 # Flags for `make screenshots` and `make bench-console`; test/console/doc.go has examples.
 CONSOLEFLAGS ?=
 
-# The versions of Python for `make test-python`: the oldest, the last without sys.monitoring, and the newest.
-PYTHONS ?= 3.9 3.11 3.15
+# The versions of Python for `make test-python`: the oldest, Debian's, the newest, and a free-threaded build.
+PYTHONS ?= 3.9 3.11 3.15 3.14t
 
 # JAVA=1 adds Jedis, Spring and ShedLock to `make test-redis`. It needs JDK 17 and Maven.
 JAVA ?=
@@ -211,13 +211,14 @@ test-clients: test-binaries clients/typescript/node_modules opentelemetry ## tes
 	cd clients/typescript && npm test
 	$(GOTEST) ./test/clients ./examples/recipes/go -args -full
 
-# test-clients runs the skipped tests, which take long or need gevent. Only one version runs all of tests/libraries.
-test-python: test-binaries $(PYTHONS:%=bin/python-%/requirements.txt) ## test Python's interrupts with current libraries on PYTHONS='3.9 3.11 3.15'
-	cd clients/python && for version in $(PYTHONS); do \
-		../../bin/python-$$version/bin/python -m pytest -q --show-capture=no -k 'not (1000_losses or 300_forced or greenlet)' \
-			$$([ $$version = 3.11 ] && echo tests/libraries || echo tests/libraries/test_databases.py tests/test_*interrupt.py tests/test_force.py tests/test_blocks.py) \
-			tests/test_transactions.py || exit; \
-	done
+# The tests mostly wait, so all versions run at once.
+test-python: test-binaries $(PYTHONS:%=bin/python-%/requirements.txt) ## test the Python client on PYTHONS='3.9 3.11 3.15 3.14t'
+	$(MAKE) -j $(PYTHONS:%=pytest-%)
+
+# test-clients runs the omitted tests, whose libraries lack builds for some versions. Only one version runs tests/libraries.
+pytest-%:
+	cd clients/python && ../../bin/python-$*/bin/python -m pytest -q --show-capture=no -k 'not (gevent or greenlet or postgres)' \
+		tests/test_*.py $(if $(filter 3.11,$*),tests/libraries)
 
 test-hosts: test-binaries typescript test/hosts/testdata/node/node_modules ## test these clients in frameworks and behind proxies
 	$(GOTEST) -v ./test/hosts -args -full -python '$(PYTHON)'
@@ -399,7 +400,8 @@ opentelemetry:
 bin/python-%/requirements.txt: clients/python/tests/libraries/requirements.txt
 	rm -rf $(@D)
 	@if python$* -c '' 2>/dev/null; then python$* -m venv $(@D); \
-	elif command -v micromamba >/dev/null; then micromamba create -q -y --no-pyc -p '$(CURDIR)/$(@D)' --override-channels -c conda-forge python=$* pip; \
+	elif command -v micromamba >/dev/null; then micromamba create -q -y --no-pyc -p '$(CURDIR)/$(@D)' --override-channels -c conda-forge \
+		$(if $(filter %t,$*),python-freethreading=$(*:t=),python=$*) pip; \
 	else echo "Install python$*, or install micromamba so that make can fetch it, or choose other versions with PYTHONS." >&2; exit 1; fi
 	$(@D)/bin/python -m pip install -q --no-compile --disable-pip-version-check -r $<
 	cp $< $@

@@ -30,9 +30,9 @@ def missing():
 
 
 @contextlib.contextmanager
-def server(driver_name="psycopg2"):
+def server():
     """Run a server, and yield a function that opens a connection to it."""
-    driver = importlib.import_module(driver_name)
+    driver = importlib.import_module("psycopg2")
     with tempfile.TemporaryDirectory(prefix="coordd-postgres-") as directory:
         options = {"cwd": directory, "env": {"LC_ALL": "C"}}
         if os.geteuid() == 0:  # PostgreSQL refuses to run as root

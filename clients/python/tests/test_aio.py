@@ -202,9 +202,9 @@ async def test_a_limiter(aclient, name):
 @in_event_loop
 async def test_close_ends_holds_and_waits(aclient, operator, name):
     async def work():
-        async with aclient.lock(name):
+        async with aclient.lock(name) as hold:
             entered.set()
-            await asyncio.sleep(PATIENCE)
+            await hold.sleep(PATIENCE)
 
     entered = asyncio.Event()
     holder, waiter = asyncio.create_task(work()), asyncio.create_task(aclient.queue(name).get())

@@ -16,11 +16,11 @@ def test_holds_are_lost_when_nothing_renews_them(connect, operator, name, caplog
     client = connect(ttl=3600)
     worker = Job(client.queue(name).work, print)
     operator.await_waiters("chan", name)
-    with pytest.raises(coordd.HoldLost, match="can no longer renew"), client.lock(name):
+    with pytest.raises(coordd.HoldLost, match="can no longer renew"), client.lock(name) as hold:
         link = client._runner.link()
         setattr(getattr(link, part), method, fail)
         link.keeper.spawn(sleep(0))
-        work()
+        work(hold)
     assert type(worker.exception(PATIENCE)) is coordd.ClientClosed
     until(lambda: "too many file descriptors" in caplog.text)
 
@@ -30,9 +30,9 @@ def test_a_stop_event_that_fails_stops_its_loop(client, name, caplog):
         def is_set(self):
             return False
 
-    def lead(_):
+    def lead(leadership):
         event.is_set = fail
-        work()
+        work(leadership)
 
     with pytest.raises(ValueError):
         client.election(name).run(lead, stop=(event := Event()))

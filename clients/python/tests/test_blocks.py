@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import coordd
-from support import PATIENCE, Job, in_event_loop, until
+from support import PATIENCE, Job, assert_blocked, in_event_loop, until
 
 
 class Wrapper:
@@ -91,7 +91,7 @@ async def test_the_first_of_two_asynchronous_blocks_ends(aclient, name, form, ot
     assert held(second) == [False]
 
 
-@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.parametrize("form", ["exit stack", "generator"])
 @pytest.mark.parametrize("kind", ["lock", "condition"])
 def test_a_block_that_has_lost_its_lock_leaves_it_to_the_next_block(client, operator, name, form, kind):
     lock = client.lock(name, interrupt=False)
@@ -105,7 +105,7 @@ def test_a_block_that_has_lost_its_lock_leaves_it_to_the_next_block(client, oper
         assert held(second) == [True]
 
 
-@pytest.mark.parametrize("form", ASYNC_FORMS)
+@pytest.mark.parametrize("form", ["exit stack", "generator"])
 @in_event_loop
 async def test_an_asynchronous_block_that_has_lost_its_lock_leaves_it_to_the_next_block(aclient, operator, name, form):
     condition = aclient.condition(name, aclient.lock(name, interrupt=False))
@@ -116,6 +116,18 @@ async def test_an_asynchronous_block_that_has_lost_its_lock_leaves_it_to_the_nex
         with pytest.raises(coordd.HoldLost):
             await one.aclose()
         assert held(second) == [True]
+
+
+def test_a_wrapped_block_waits_until_a_lost_one_has_ended(client, operator, name):
+    def second():
+        with Wrapper(lock) as hold:
+            return held(hold)
+
+    lock = client.lock(name)
+    with pytest.raises(coordd.HoldLost), Wrapper(lock):
+        operator.take_away(client, "lock", name)
+        assert_blocked(job := Job(second))
+    assert job.result() == [True]
 
 
 def test_a_statement_ends_before_a_block_that_began_in_it(client, name):
@@ -186,11 +198,14 @@ async def test_an_exit_that_is_pushed_after_its_enter_ends_the_hold_of_its_task(
     assert held(first, second) == [False, True]
 
 
-def test_direct_calls_in_other_threads_and_on_other_handles_end_each_hold_once(client, name):
-    holds = [Job(client.semaphore(name, 4).__enter__).result() for _ in range(4)]
-    for job in [Job(client.semaphore(name, 4).__exit__, None, None, None) for _ in holds]:
-        job.result()
-    assert held(*holds) == [False] * 4
+def test_direct_calls_in_other_threads_end_a_hold_only_if_it_is_certain(client, name):
+    semaphore = client.semaphore(name, 2)
+    first, second = (Job(semaphore.__enter__).result() for _ in range(2))
+    with pytest.raises(RuntimeError, match="cannot tell which"):
+        Job(semaphore.__exit__, None, None, None).result()
+    first.release()
+    Job(semaphore.__exit__, None, None, None).result()
+    assert held(first, second) == [False, False]
 
 
 def test_an_end_that_was_looked_up_early_releases_no_other_lock(client, name):
@@ -216,7 +231,7 @@ def test_an_exception_of_a_signal_handler_at_the_end_of_a_block_leaks_nothing(cl
     until(lambda: not client.lock(name).locked())
 
 
-@pytest.mark.parametrize("function", ["begin_work", "open_block", "arm", "__exit__"])
+@pytest.mark.parametrize("function", ["begin_work", "open_block", "__exit__"])
 def test_an_exception_of_a_signal_handler_in_a_once_leaks_nothing(client, name, function):
     def alarm(frame, event, _):
         if event == "call" and frame.f_code.co_name == function and "coordd" in frame.f_globals["__name__"]:
@@ -227,6 +242,14 @@ def test_an_exception_of_a_signal_handler_in_a_once_leaks_nothing(client, name, 
     with pytest.raises(TimeoutError):
         once.do(lambda _: 1 / 0)
     assert once.do(lambda _: "second", timeout=PATIENCE) == "second"
+
+
+def test_a_stored_exit_that_is_dropped_keeps_its_hold(client, name):
+    lock = client.lock(name)
+    end = lock.__exit__
+    hold = lock.__enter__()
+    del end
+    assert held(hold) == [True]
 
 
 def test_an_exit_stack_that_is_dropped_keeps_its_hold(client, name):

@@ -125,9 +125,9 @@ def test_children_of_a_busy_parent_release_at_their_end(start, operator, name):
         import multiprocessing
 
         def child(number):
-            assert client.lock(f"{name}/{number}").acquire()
+            assert (lock := client.lock(f"{name}/{number}")).acquire()
             if number % 2:
-                threading.Timer(0.1, lambda: client.lock(f"{name}/{number}").hold.check()).start()
+                threading.Timer(0.1, lambda: lock.hold.check()).start()
 
         def stay_busy():
             while not done.is_set():
@@ -163,7 +163,7 @@ def test_a_child_cannot_end_a_delivery_of_its_parent(start):
     """))
 
 
-def test_greenlets_wait_for_each_other_and_are_interrupted_alone(start):
+def test_greenlets_wait_for_each_other_and_are_told_alone(start):
     needs("gevent")
     assert_ends_quietly(start("""
         import warnings
@@ -179,8 +179,7 @@ def test_greenlets_wait_for_each_other_and_are_interrupted_alone(start):
                 with client.lock(name) as hold:
                     hold.on_lost(told.set)
                     holds.append(hold)
-                    while True:
-                        gevent.sleep(0.01)
+                    hold.sleep(3600)
             except coordd.HoldLost:
                 return "lost"
 

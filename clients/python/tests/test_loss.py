@@ -1,7 +1,7 @@
 """What a thread sees when it loses a hold."""
 
-import itertools
-import queue
+import contextvars
+import threading
 
 import pytest
 
@@ -13,10 +13,10 @@ def test_a_revoked_hold_stays_until_the_work_has_ended(connect, client, operator
     holders_in_clean_up, entered = [], []
 
     def run():
-        with connect(ttl=10).lock(name):
+        with connect(ttl=10).lock(name) as hold:
             try:
                 entered.append(True)
-                work()
+                work(hold)
             finally:
                 holders_in_clean_up.extend(operator.holders("lock", name))
 
@@ -29,20 +29,74 @@ def test_a_revoked_hold_stays_until_the_work_has_ended(connect, client, operator
     assert client.lock(name).acquire(timeout=PATIENCE)
 
 
-def test_a_thread_can_be_interrupted_again(client, operator, name):
-    for _ in range(2):
-        with pytest.raises(coordd.HoldLost), client.lock(name):
-            operator.take_away(client, "lock", name)
-            work()
+def test_the_programs_own_code_runs_to_its_end(client, operator, name):
+    steps = []
+    with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
+        operator.take_away(client, "lock", name)
+        until(lambda: steps.append(hold.lost) or len(steps) == 10)
+    assert steps == [True] * 10
 
 
 def test_an_error_of_the_clean_up_is_not_replaced(client, operator, name):
-    with pytest.raises(KeyError), client.lock(name):
+    with pytest.raises(KeyError), client.lock(name) as hold:
         try:
             operator.take_away(client, "lock", name)
-            work()
+            work(hold)
         finally:
             raise KeyError
+
+
+CALLS = {
+    "put": lambda client, name: client.queue(name).put(1),
+    "send_all": lambda client, name: client.queue(name).send_all([1, 2]),
+    "set": lambda client, name: client.map(name).set("key", 1),
+    "flight": lambda client, name: client.flight(name).do("key", pytest.fail),
+    "work": lambda client, name: client.queue(name).work(pytest.fail),
+}
+
+
+@pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
+def test_a_call_in_a_lost_block_is_not_made(client, operator, name, call):
+    with pytest.raises(coordd.HoldLost), client.lock(name):
+        operator.take_away(client, "lock", name)
+        with pytest.raises(coordd.HoldLost, match=f"lock {name}"):
+            call(client, name)
+    assert client.queue(name).empty() and not client.map(name).copy()
+
+
+def test_calls_outside_of_the_block_are_unaffected(client, connect, operator, name):
+    with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
+        inherited = contextvars.copy_context()
+        hold.on_lost(client.event(name).set)
+        operator.take_away(client, "lock", name)
+        assert connect().event(name).wait(PATIENCE)
+    assert inherited.run(client.event(name).is_set)
+
+
+def test_releases_go_through_in_a_lost_block(client, operator, name):
+    permit = client.semaphore(name)
+    with pytest.raises(coordd.HoldLost), client.lock(name):
+        permit.acquire()
+        operator.take_away(client, "lock", name)
+        permit.release()
+        until(lambda: not operator.holders("semaphore", name))
+
+
+def test_a_loss_ends_a_wait_for_a_flight(client, connect, operator, name):
+    def run():
+        with client.lock(name):
+            client.flight(name).do("key", pytest.fail)
+
+    proceed = threading.Event()
+    first = Job(connect().flight(name).do, "key", lambda _: proceed.wait(PATIENCE))
+    until(lambda: operator.holders("once", f"{name}/key"))
+    job = Job(run)
+    operator.await_waiters("once", f"{name}/key")
+    operator.take_away(client, "lock", name)
+    with pytest.raises(coordd.HoldLost):
+        job.result()
+    proceed.set()
+    assert first.result()
 
 
 def test_without_interrupt_the_block_runs_to_its_end(client, operator, name):
@@ -62,22 +116,20 @@ def test_without_interrupt_the_block_runs_to_its_end(client, operator, name):
 
 def test_the_loss_of_an_inner_hold_leaves_the_outer_one(client, operator, name):
     with client.lock(name) as outer:
-        with pytest.raises(coordd.HoldLost, match="inner"), client.lock(f"{name}/inner"):
+        with pytest.raises(coordd.HoldLost, match="inner"), client.lock(f"{name}/inner") as inner:
             operator.take_away(client, "lock", f"{name}/inner")
-            work()
+            work(inner)
         outer.check()
         assert client.lock(name).locked()
 
 
-@pytest.mark.parametrize("lost", [["outer"], ["outer", "inner"]], ids="+".join)
-def test_the_loss_of_an_outer_hold_ends_both_blocks(client, operator, name, lost):
+@pytest.mark.parametrize("interrupt", [True, False])
+@pytest.mark.parametrize("wait", [work, lambda hold: hold.sleep(3600)], ids=["check", "sleep"])
+def test_an_inner_hold_reports_the_loss_of_an_outer_one(client, operator, name, interrupt, wait):
     with pytest.raises(coordd.HoldLost, match="outer"), client.lock(f"{name}/outer"):
-        try:
-            with client.lock(f"{name}/inner"):
-                operator.take_away(client, "lock", *(f"{name}/{which}" for which in lost))
-                work()
-        except coordd.HoldLost:
-            pytest.fail("the work goes on under the outer hold")
+        with client.lock(f"{name}/inner", interrupt=interrupt) as inner:
+            Job(operator.take_away, client, "lock", f"{name}/outer")
+            wait(inner)
     until(lambda: not operator.holders("lock", f"{name}/inner"))
 
 
@@ -116,7 +168,7 @@ def test_the_hold_is_guarded_again_after_a_wait(client, operator, name):
         condition.wait(0)
         assert not told
         operator.take_away(client, "lock", name)
-        work()
+        work(hold)
     until(lambda: told)
 
 
@@ -152,10 +204,10 @@ def test_a_lost_delivery_goes_to_the_next_receiver(client, operator, name):
     assert (job.value, job.attempt) == ("mail", 2)
 
 
-def test_a_lost_leader_is_interrupted(client, operator, name):
+def test_a_lost_leader_is_told(client, operator, name):
     with pytest.raises(coordd.HoldLost), client.election(name).campaign("a") as leadership:
         operator.take_away(client, "election", name)
-        work()
+        work(leadership)
     with pytest.raises(coordd.HoldLost):
         leadership.proclaim("b")
 
@@ -180,34 +232,13 @@ def test_the_end_of_a_block_releases_its_own_inner_permit(client, operator, name
         outer.check()
 
 
-def test_a_lost_block_without_interrupt_passes_on_that_of_an_outer_hold(client, operator, name):
-    with pytest.raises(coordd.HoldLost, match="outer"), client.lock(f"{name}/outer"):
-        try:
-            with client.lock(f"{name}/inner", interrupt=False):
-                operator.take_away(client, "lock", f"{name}/outer", f"{name}/inner")
-                work()
-        except coordd.HoldLost:
-            pytest.fail("the work goes on under the outer hold")
-
-
-def test_a_check_in_another_thread_does_not_prevent_the_interrupt(client, name):
-    def expire_and_check():
-        hold._grant.session.renewed.monotonic -= 3600
-        with pytest.raises(coordd.HoldLost):
-            hold.check()
-
-    with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
-        Job(expire_and_check).result()
-        work()
-
-
 def test_a_delivery_is_still_guarded_after_a_refused_nack(client, operator, name):
     client.queue(name).put("mail")
     with pytest.raises(coordd.HoldLost), client.queue(name).get() as job:
         with pytest.raises(coordd.Refused):
             job.nack(permanent=True)
         operator.take_away(client, "chan", name)
-        work()
+        work(job)
 
 
 def test_a_release_after_a_failed_wait_reports_the_loss(client, operator, name):
@@ -224,32 +255,3 @@ def test_a_release_after_a_failed_wait_reports_the_loss(client, operator, name):
     operator.await_waiters("cond", name)
     client.close()
     job.result()
-
-
-def test_a_hold_that_is_acquired_in_a_clean_up_is_guarded(client, operator, name):
-    with pytest.raises(coordd.HoldLost, match="first"), client.lock(f"{name}/first"):
-        try:
-            operator.take_away(client, "lock", f"{name}/first")
-            work()
-        finally:
-            with pytest.raises(coordd.HoldLost, match="second"), client.lock(f"{name}/second"):
-                operator.take_away(client, "lock", f"{name}/second")
-                work()
-
-
-def test_a_loss_in_the_last_operation_of_a_block_leaves_later_holds_guarded(client, operator, name):
-    started, proceed = [], queue.SimpleQueue()
-    steps = itertools.chain(map(started.append, [True]), iter(proceed.get, None))
-
-    def run():
-        with pytest.raises(coordd.HoldLost, match="lost"), client.lock(name):
-            [*steps]  # blocks without a call, so that the interpreter may first look for an interrupt in __exit__
-        with pytest.raises(coordd.HoldLost), client.lock(name):
-            operator.take_away(client, "lock", name)
-            work()
-
-    job = Job(run)
-    until(lambda: started)
-    operator.take_away(client, "lock", name)
-    proceed.put(None)
-    job.result(2 * PATIENCE)

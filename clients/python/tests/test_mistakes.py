@@ -7,11 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from coordd import Refused
-from support import Job, assert_blocked, in_event_loop, until
+from coordd import NotAcquired, Refused
+from support import Job, in_event_loop, until
 
 NOT_HELD = RuntimeError, ValueError
-RELEASED = "released although another thread or task acquired it"
 
 
 @pytest.fixture
@@ -39,53 +38,49 @@ def test_a_thread_cannot_release_the_block_of_another(client, name, kind, shared
 
 @in_event_loop
 async def test_a_task_cannot_release_the_block_of_another(aclient, name):
-    async with aclient.lock(name) as hold:
+    async with (lock := aclient.lock(name)) as hold:
         with pytest.raises(RuntimeError, match="another task's"):
-            await asyncio.create_task(aclient.lock(name).release())
+            await asyncio.create_task(lock.release())
         hold.check()
 
 
 def test_a_pool_thread_cannot_release_the_block_of_an_earlier_request(client, name):
     def dependency():
-        with client.lock(name, interrupt=False) as hold:
+        with lock as hold:
             yield hold
 
+    lock = client.lock(name)
     with ThreadPoolExecutor(1) as pool, contextlib.closing(dependency()) as request:
         hold = pool.submit(contextvars.Context().run, next, request).result()
         with pytest.raises(RuntimeError):
-            pool.submit(client.lock(name).release).result()
+            pool.submit(lock.release).result()
+        hold.check()
+
+
+def test_a_thread_that_inherits_a_block_cannot_release_it(client, name):
+    with (lock := client.lock(name)) as hold:
+        with pytest.raises(RuntimeError):
+            Job(contextvars.copy_context().run, lock.release).result()
         hold.check()
 
 
 def test_a_release_takes_a_plain_permit_instead_of_that_of_a_block(client, name):
     semaphore = client.semaphore(name, 2)
-    client.semaphore(name, 2).acquire()
+    semaphore.acquire()
     with semaphore as hold:
         Job(semaphore.release).result()
         assert Job(lambda: semaphore.hold).result() is hold
 
 
-@in_event_loop
-async def test_a_block_can_release_through_a_task_with_a_warning(aclient, name, logged):
-    lock = aclient.lock(name)
-    async with lock:
-        await asyncio.shield(lock.release())
-        await lock.acquire()
-    assert logged(aclient, RELEASED) == 1
-
-
-@pytest.mark.parametrize("acquire, shared, other_thread, warnings", [
-    ("acquire", True, True, 0), ("acquire", False, False, 0), ("acquire", False, True, 1),
-    ("__enter__", False, False, 0), ("__enter__", True, True, 1),
-])
-def test_a_lock_can_be_handed_over(client, name, logged, acquire, shared, other_thread, warnings):
-    for _ in range(3):
-        lock = client.lock(name)
-        getattr(lock, acquire)()
-        release = (lock if shared else client.lock(name)).release
-        Job(release).result() if other_thread else release()
-        assert not lock.locked()
-    assert logged(client, RELEASED) == warnings
+@pytest.mark.parametrize("kind", ["lock", "semaphore", "condition"])
+def test_a_handle_sees_only_its_own_holds(client, name, kind):
+    first, second = getattr(client, kind)(name), getattr(client, kind)(name)
+    first.acquire()
+    for call in second.release, lambda: second.__exit__(None, None, None), lambda: client.lock(name).hold:
+        with pytest.raises(NOT_HELD):
+            call()
+    Job(first.release).result()
+    assert not first.locked()
 
 
 @pytest.mark.parametrize("kind", ["lock", "semaphore", "condition"])
@@ -97,13 +92,6 @@ def test_a_failed_acquire_cannot_release_the_hold_of_another_handle(client, name
         loser.release()
     assert not winner.acquire(blocking=False)
     winner.release()
-
-
-def test_a_reader_cannot_release_the_hold_of_a_writer(client, name):
-    client.lock(name).acquire()
-    with pytest.raises(RuntimeError):
-        client.lock(name, shared=True).release()
-    client.lock(name).release()
 
 
 def generator(_):
@@ -148,31 +136,17 @@ def test_a_refusal_gives_no_advice_about_request_ids(client, name):
     assert "request_id" not in str(refusal.value)
 
 
-def test_the_end_of_a_block_warns_if_it_releases_the_lock_of_another_thread(client, name, logged):
-    lock = client.lock(name)
-    with lock:
-        lock.release()
-        Job(client.lock(name).acquire).result()
-    assert logged(client, RELEASED) == 1
+@pytest.mark.parametrize("kind", ["lock", "semaphore"])
+def test_acquire_applies_the_timeout_of_the_object(client, connect, name, kind):
+    handle = getattr(client, kind)(name, timeout=0.001)
+    with getattr(connect(), kind)(name):
+        assert not handle.acquire(blocking=False) and not handle.acquire(timeout=0.001)
+        with pytest.raises(NotAcquired, match="not acquired within 0.001 s"):
+            handle.acquire()
+    assert handle.acquire() is True
 
 
 @in_event_loop
-async def test_a_condition_warns_if_an_unrelated_task_waits(aclient, name, logged):
-    condition = aclient.condition(name)
-    async with condition:
-        await asyncio.create_task(condition.wait(0.001))
-        assert logged(aclient, RELEASED) == 0
-        await contextvars.Context().run(asyncio.create_task, condition.wait(0.001))
-        assert logged(aclient, RELEASED) == 1
-
-
-@pytest.mark.parametrize("kind", ["lock", "semaphore"])
-def test_acquire_warns_that_it_ignores_the_timeout_of_the_object(client, name, logged, kind):
-    handle = getattr(client, kind)(name, timeout=0)
-    with handle:
-        assert not handle.acquire(blocking=False)
-        assert logged(client, "acquire() can wait forever") == 0
-        waiter = Job(handle.acquire)
-        assert_blocked(waiter)
-    assert waiter.result()
-    assert logged(client, "acquire() can wait forever") == 1
+async def test_a_task_gets_the_timeout_of_the_object_too(client, aclient, name):
+    with client.lock(name), pytest.raises(NotAcquired):
+        await aclient.lock(name, timeout=0).acquire()

@@ -49,12 +49,12 @@ def test_reentrant_use_is_refused_and_keeps_the_hold(client, name, outer_shared,
 
 
 def test_a_client_cannot_release_what_another_holds(client, connect, name):
-    with client.lock(name) as hold, client.semaphore(name):
+    with (lock := client.lock(name)) as hold, client.semaphore(name):
         with pytest.raises(RuntimeError):
             connect().lock(name).release()
         with pytest.raises(ValueError):
             connect().semaphore(name).release()
-        assert client.lock(name).hold is hold
+        assert lock.hold is hold
 
 
 def test_permits_have_different_slots(client, name):
@@ -221,7 +221,7 @@ def test_close_ends_holds_and_waits(connect, client, operator, name):
     closing.close()
     closing.close()
     assert hold.lost and client.lock(name).acquire(timeout=PATIENCE)
-    for call in waiter.result, lock.acquire, lock.locked:
+    for call in waiter.result, lock.acquire, closing.lock(name).locked:
         with pytest.raises(coordd.ClientClosed):
             call()
 

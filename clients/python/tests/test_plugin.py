@@ -106,6 +106,22 @@ def test_the_fixtures_ignore_the_environment_and_close_their_clients(run_pytest,
     """).assert_outcomes(passed=2)
 
 
+def test_work_that_outlasts_its_hold_fails_its_test_and_not_the_run(run_pytest):
+    result = run_pytest("""
+        import time
+
+        def test_ignores_its_loss(coordd_client, _coordd_overruns):
+            (lock := coordd_client.lock("a")).acquire()
+            lock.hold._grant.session.lose("the test wants it", over=True)
+            while not _coordd_overruns:
+                time.sleep(0.01)
+
+        def test_next(): ...
+    """)
+    result.assert_outcomes(passed=2, errors=1)
+    result.stdout.fnmatch_lines(["outside of pytest, the process would exit: lock a was lost because the test*"])
+
+
 def test_only_tests_that_need_a_node_fail_without_the_program(run_pytest, tmp_path, monkeypatch):
     monkeypatch.setenv("COORDD_BINARY", str(tmp_path / "missing"))
     result = run_pytest("""

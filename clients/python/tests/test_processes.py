@@ -32,11 +32,11 @@ def test_ctrl_c_ends_a_wait_even_if_it_interrupts_no_system_call(start, wait):
             seen = 0
             while seen < 10:
                 time.sleep(0.01)
-                seen = seen + 1 if main.frames()[0].f_code.co_filename == native.__file__ else 0
+                seen = seen + 1 if sys._current_frames()[main].f_code.co_filename == native.__file__ else 0
             signal.pthread_kill(threading.get_ident(), signal.SIGINT)
 
         with client.lock(name) as hold:
-            threading.Thread(target=interrupt, args=[native.Stack()]).start()
+            threading.Thread(target=interrupt, args=[threading.get_ident()]).start()
             try:
                 {wait}
             except KeyboardInterrupt:
@@ -98,24 +98,25 @@ def test_exit_without_close_releases_everything(start, operator, name):
     until(lambda: not any(operator.holders(kind, name) for kind in ("lock", "semaphore", "election")))
 
 
-def test_exit_leaves_a_hold_to_the_block_of_a_daemon_thread(start, operator, name):
-    assert_ends_quietly(start("""
+@pytest.mark.parametrize("method", ["__enter__", "acquire"])
+def test_exit_leaves_a_hold_to_a_daemon_thread(start, operator, name, method):
+    assert_ends_quietly(start(f"""
         def work():
-            with client.lock(name, interrupt=False):
-                entered.set()
-                time.sleep(3600)
+            client.lock(name).{method}()
+            entered.set()
+            time.sleep(3600)
 
+        client.lock(name + "/main").acquire()
         entered = threading.Event()
         threading.Thread(target=work, daemon=True).start()
         entered.wait()
     """))
-    assert operator.holders("lock", name)
+    assert operator.holders("lock", name) and not operator.holders("lock", f"{name}/main")
 
 
 def test_a_forked_child_has_its_own_holds_and_leaves_those_of_its_parent(start, operator, name):
     assert_ends_quietly(start("""
-        import logging, warnings
-        logging.disable(logging.WARNING)  # about a fork under a hold
+        import warnings
         warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns of a fork with threads
         lock = client.lock(name)
         try:
@@ -136,17 +137,49 @@ def test_a_forked_child_has_its_own_holds_and_leaves_those_of_its_parent(start, 
 
 
 @pytest.mark.parametrize("method", ["__enter__", "acquire"])
-def test_a_program_that_daemonizes_with_a_lock_gets_one_warning(start, method):
+@pytest.mark.parametrize("forks", [1, 2])
+def test_a_daemon_that_was_forked_under_a_lock_exits(start, name, method, forks):
     _, errors = start(f"""
         client.lock(name).{method}()
-        for _ in range(2):
+        for _ in range({forks}):
             if os.fork():
                 os._exit(0)
+        time.sleep(2 * {PATIENCE})
+    """).communicate(timeout=PATIENCE)  # the daemon has the pipes
+    assert f"forked under lock {name}" in errors and "a daemon must acquire its locks after it forks" in errors
+
+
+@pytest.mark.parametrize("fork", ["leaves", "fenced", "other thread", "multiprocessing"])
+def test_a_child_that_is_not_working_under_the_lock_outlives_its_parent(start, fork):
+    output, errors = start(f"""
+        import contextlib, multiprocessing, warnings
+        warnings.simplefilter("ignore", DeprecationWarning)
+        parent, (reader, writer) = os.getpid(), os.pipe()
+
+        def outlive():
+            os.write(writer, b"!")
+            while os.getppid() == parent:
+                time.sleep(0.01)
+            time.sleep(0.3)
+            print("alive")
+            os._exit(0)
+
+        with contextlib.suppress(coordd.HoldLost), client.lock(name, interrupt={fork != "fenced"}):
+            if {fork == "multiprocessing"}:
+                multiprocessing.get_context("fork").Process(target=outlive).start()
+            elif {fork == "other thread"}:
+                threading.Thread(target=lambda: os.fork() or outlive()).start()
+            elif not os.fork() and {fork == "fenced"}:
+                outlive()
+            if os.getpid() == parent:
+                os.read(reader, 1)
+                os._exit(0)
+        outlive()
     """).communicate(timeout=PATIENCE)
-    assert errors.count("a daemon must acquire its locks after it forks") == 1, errors
+    assert (output, errors) == ("alive\n", "")
 
 
-def test_ordinary_child_processes_cause_no_warning(start):
+def test_ordinary_child_processes_are_unaffected(start):
     assert_ends_quietly(start("""
         import multiprocessing, subprocess, warnings
         warnings.simplefilter("ignore", DeprecationWarning)

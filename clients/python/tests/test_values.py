@@ -20,7 +20,7 @@ def test_one_caller_runs_the_function_and_all_get_its_value(connect, name):
 def test_a_once_stores_only_a_success(client, name):
     once = client.once(name)
     for function, error in [(lambda _: 1 / 0, ZeroDivisionError), (lambda _: object(), TypeError),
-                            (lambda hold: lose(hold) or work(), coordd.HoldLost),
+                            (lambda hold: lose(hold) or work(hold), coordd.HoldLost),
                             (lambda _: once.do(print, timeout=BRIEF), coordd.NotAcquired)]:
         with pytest.raises(error):
             once.do(function)

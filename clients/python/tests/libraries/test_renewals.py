@@ -40,17 +40,16 @@ def test_a_jump_of_the_real_wall_clock_still_loses_the_lock(client, name, monkey
     assert lock.hold.lost
 
 
-@pytest.mark.parametrize("patch, warnings", [("eventlet.monkey_patch()", 1), ("", 0)])
-def test_eventlet_causes_one_warning_if_it_replaces_threads(start, patch, warnings):
+@pytest.mark.parametrize("patch, refused", [("eventlet.monkey_patch()", True), ("", False)])
+def test_eventlet_is_refused_if_it_replaces_threads(start, patch, refused):
     program = start(f"""
         import eventlet
         {patch}
-        for _ in range(2):
-            with coordd.Client(endpoints, cluster="") as client, client.lock(name):
-                pass
+        with client.lock(name):
+            print("working")
     """)
-    _, errors = program.communicate(timeout=PATIENCE)
-    assert (errors.count("eventlet: coordd cannot renew leases"), program.returncode) == (warnings, 0), errors
+    output, errors = program.communicate(timeout=PATIENCE)
+    assert ("RuntimeError: coordd cannot renew its leases under eventlet" in errors) == refused == (not output), errors
 
 
 def test_the_renewal_thread_runs_at_a_breakpoint(start, tmp_path):

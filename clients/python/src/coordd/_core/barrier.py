@@ -85,8 +85,7 @@ class Rounds:
             if await self._count(calls, present, permit, 1) == self._parties:
                 run = await once.begin(calls)
                 if isinstance(run, Grant):
-                    run.begin_work(worker)
-                    permit.begin_work(worker)
+                    run.worker = permit.worker = worker
                 return Arrival(present, run, permit)
             result = await within(once.wait(calls, deadline), math.inf, permit.session.lost)
         return Arrival(present, result or await once.store(calls, BROKEN, _KEEP_RESULT), permit)

@@ -11,19 +11,21 @@ from importlib import import_module
 
 from .native import THREAD_NAME
 
-_functions: set[Callable[[bool], None]] = set()
+_Function = Callable[[list[threading.Thread]], None]
+
+_functions: set[_Function] = set()
 _children: set[int] = set()  # the ids of the processes that have a finalizer
 
 
-def register(function: Callable[[bool], None]) -> None:
-    """Call the function at the end of this process. Its argument says whether daemon threads of the program run."""
+def register(function: _Function) -> None:
+    """Call the function at the end of this process. Its argument lists the program's daemon threads that still run."""
     _functions.add(function)
     if multiprocessing.parent_process() and os.getpid() not in _children:
         _children.add(os.getpid())
         import_module("multiprocessing.util").Finalize(None, _end_child, exitpriority=-1_000)
 
 
-def unregister(function: Callable[[bool], None]) -> None:
+def unregister(function: _Function) -> None:
     """Undo `register`."""
     _functions.discard(function)
 
@@ -31,7 +33,7 @@ def unregister(function: Callable[[bool], None]) -> None:
 @atexit.register  # at the import, so that the program's own functions run before it and can use the client
 def _end() -> None:
     for function in list(_functions):
-        function(bool(_other_threads()))
+        function(_other_threads())
 
 
 def _end_child() -> None:

@@ -7,7 +7,6 @@ greenlet that computes keeps its holds. gevent may patch the program after this 
 from __future__ import annotations
 
 import contextlib
-import gc
 import os
 import select
 import socket
@@ -17,7 +16,6 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from importlib import import_module
-from types import FrameType
 from typing import Any, Protocol
 
 READ, WRITE = 1, 4  # POLLIN and POLLOUT
@@ -73,33 +71,6 @@ def is_hub() -> bool:
     """Report whether the caller is gevent's hub, as a signal handler may be. While it waits, no greenlet runs."""
     green = gevent()
     return bool(green) and green.getcurrent() is green.get_hub()
-
-
-def stack(frame: FrameType | None) -> Iterator[FrameType]:
-    """Yield a frame and its callers."""
-    while frame:
-        yield frame
-        frame = frame.f_back
-
-
-class Stack:
-    """Lets any thread read the stack of the thread or greenlet that made it."""
-
-    def __init__(self) -> None:
-        """Note the caller."""
-        self._thread = original("_thread", "get_ident")()
-        self._greenlet = (green := gevent()) and green.getcurrent()
-
-    def frames(self) -> list[FrameType]:
-        """Return the current frames, the innermost first."""
-        collects = gc.isenabled()
-        gc.disable()  # a collection while CPython 3.11 reads the frames of another thread can hang or crash it
-        try:
-            suspended, running = getattr(self._greenlet, "gr_frame", None), sys._current_frames().get(self._thread)
-            return list(stack(getattr(self._greenlet, "gr_frame", None) or suspended or running))
-        finally:
-            if collects:
-                gc.enable()
 
 
 def raise_if_alarm(error: BaseException) -> None:

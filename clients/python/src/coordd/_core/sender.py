@@ -44,10 +44,17 @@ class Sender:
         self._progress = SendProgress(0, 0)
 
     def start(self, runner: Runner) -> Flag:
-        """Start the background job, and return the flag that is set when it ends. Always call `stop` afterwards."""
+        """Start the background job, and return the flag that is set if it fails. Always call `stop` afterwards."""
         self._job, self._spans = runner.start(self._run, Subject("chan", self._channel.name, "send"), self._stop)
-        self._job.done.listen(lambda: self._removed.set())
-        return self._job.done
+        failed, outer = Flag(), runner.enclosing()
+
+        def end() -> None:
+            self._removed.set()
+            if not any(grant.loss() for grant in outer):  # the flag cancels a task, which a loss must not do
+                failed.set()
+
+        self._job.done.listen(end)
+        return failed
 
     def must_pause(self) -> bool:
         """Report whether the caller must run `await_room` before it adds an element."""

@@ -81,15 +81,13 @@ class Flag:
         return self.is_set
 
     def block(self, seconds: float = math.inf, *stops: Flag) -> None:
-        """Like `wait`, but sleep in this thread. Raise Stopped if a stop is set first.
+        """Like `wait`, but sleep in this thread. A stop also ends the wait.
 
         It uses no coroutine, because Python prints a warning if Ctrl-C arrives before a coroutine has started.
         """
         wait = Wait(until=native.monotonic() + seconds, flags=(self, *stops))
-        while not self.is_set and native.monotonic() < wait.until:
+        while not _any_set(wait.flags) and native.monotonic() < wait.until:
             wait.block()
-            if _any_set(stops) and not self.is_set:
-                raise Stopped
 
 
 class Wait:

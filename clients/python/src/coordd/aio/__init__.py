@@ -2,7 +2,7 @@
 
 Every method that contacts the cluster is a coroutine, including those that are synchronous in asyncio, such as
 `release` and `locked`. Barrier actions, predicates and the functions passed to `work`, `run` and `do` may be
-coroutine functions. In this package, interrupting a task means cancelling it.
+coroutine functions. In this package, interrupting a call means cancelling its task.
 """
 
 from ._style import BrokenBarrierError
