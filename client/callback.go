@@ -13,14 +13,18 @@ const hungAfter = 5 * time.Second
 
 // beginCallback records that a user function is about to run, so that Close waits until endCallback is
 // called. It returns false if the client is already closing. The function must not run in that case,
-// because another client might already hold the lock.
-func (s *session) beginCallback() bool {
+// because another client might already hold the lock. The hold h protects the function, and may be nil.
+func (s *session) beginCallback(h *hold) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.isClosing {
-		s.callbacks.add()
+	if s.isClosing {
+		return false
 	}
-	return !s.isClosing
+	s.callbacks.add()
+	if h != nil {
+		h.inCallback = true
+	}
+	return true
 }
 
 func (s *session) endCallback() {
@@ -33,7 +37,7 @@ func (s *session) endCallback() {
 // when ctx is cancelled. A concurrent Close waits for f to return. If the client is already closing, callBack
 // returns ErrClientClosed without calling f.
 func (h *hold) callBack(ctx context.Context, f func() error) error {
-	if !h.session.beginCallback() {
+	if !h.session.beginCallback(h) {
 		return ErrClientClosed
 	}
 	defer h.session.endCallback()

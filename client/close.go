@@ -13,7 +13,7 @@ import (
 //  1. drain rejects all calls except those made with a hold's context.
 //  2. endWork rejects all calls and cancels every hold's context, without releasing anything.
 //  3. awaitWork gives the program a short time to stop.
-//  4. end asks the cluster to release everything. Shutdown postpones this step while a hold is in use.
+//  4. end asks the cluster to release everything. This step is postponed while a hold is in use.
 
 const closeTimeout = time.Second // for sending the last releases
 
@@ -27,7 +27,7 @@ const closeTimeout = time.Second // for sending the last releases
 //
 // Shutdown never releases a lock, permit, leadership or Once run under running work. The client keeps
 // renewing such holds, and closes itself when the last one is released. If the process exits first, they
-// expire with the lease. To release them regardless, call Close.
+// expire with the lease. A later Close releases those that no callback is using.
 //
 // While Shutdown waits, code that already holds a lock or another [Hold] can finish its work and
 // release the hold. That code can also make new calls, as long as it uses the hold's context. For
@@ -47,20 +47,7 @@ func (c *Client) Shutdown(ctx context.Context) (err error) {
 	if !s.awaitZero(ctx, &s.holds, &s.inUse) {
 		err = contextEnded(ctx, "shut down: some holds have not been released or tasks are still running", nil)
 	}
-	s.endWork(false)
-	s.awaitWork()
-	s.mu.Lock()
-	keep := s.inUse.n > 0
-	s.mu.Unlock()
-	if !keep {
-		s.end()
-		return err
-	}
-	s.flush(false)
-	go func() { // ends with the last hold, or with Close
-		s.awaitZero(context.Background(), &s.inUse)
-		s.close()
-	}()
+	s.close(false)
 	return err
 }
 
@@ -71,32 +58,40 @@ func (c *Client) Shutdown(ctx context.Context) (err error) {
 // Before releasing the holds, Close waits for running callbacks to return. A callback is a function
 // passed to any Do method, a [Once], [Election.Run], [Shards.Run], [Chan.Work] or [WaitGroup.Go]. The
 // body of a loop over [Chan.Deliveries] is also treated as a callback. Close cannot wait for code that
-// acquired a lock with Lock or LockContext. It counts as the program's own release of such a lock, so the
-// lock's loss no longer ends the process.
+// acquired a lock with Lock or LockContext. It counts as the program's own release of such a lock.
 //
 // Close waits up to one tenth of the TTL for callbacks to return. The wait is capped at one second,
-// but you can extend it with [WithEndEarly]. Callbacks have the same amount of time to stop when a
-// lease is lost.
-//
-// Close waits for callbacks even if you call it from inside one. In that case, Close always blocks for
-// the full timeout.
+// but you can extend it with [WithEndEarly]. If a callback is still running by then, for example because
+// it is the caller of Close, its lock, permits, leadership or Once run are kept until it returns, as
+// described for [Client.Shutdown]. Jobs are always returned to their channel.
 //
 // After Close, methods without an error result behave as if the program were exiting. Pending and
 // future Lock calls block forever, and Unlock does not panic.
 func (c *Client) Close() error {
-	c.session.close()
+	c.session.close(true)
 	return nil
 }
 
-func (s *session) close() {
-	s.endWork(true)
+// close performs steps 2 to 4. See endWork for the meaning of release.
+func (s *session) close(release bool) {
+	s.endWork(release)
 	s.awaitWork()
-	s.end()
+	s.mu.Lock()
+	keep := s.inUse.n > 0
+	s.mu.Unlock()
+	if !keep {
+		s.end()
+		return
+	}
+	s.flush(false)
+	go func() { // exits when the last hold is released or lost
+		s.awaitZero(context.Background(), &s.inUse)
+		s.end()
+	}()
 }
 
 // end closes the session and stops the goroutines. It is idempotent.
 func (s *session) end() {
-	s.endWork(true)
 	if !s.flush(true) {
 		<-s.closed
 		return
@@ -133,8 +128,8 @@ func (s *session) drain() {
 }
 
 // endWork starts rejecting all calls, and cancels the contexts of the session and its holds. If release is
-// true, the program has given up its holds. Otherwise they remain in use, and those that have no context
-// remain valid.
+// true, the program gives up every hold that does not belong to a callback. The other holds remain in use, and
+// those without a context also remain valid.
 func (s *session) endWork(release bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,18 +145,21 @@ func (s *session) endWork(release bool) {
 		s.isClosing = true
 		close(s.closing)
 	}
-	for _, c := range s.calls {
-		if h := c.hold; h != nil && h.lease != nil && (release || !h.from.syncStyle) {
-			s.loseHold(h, clientsession.ReasonClosed)
-			if release {
-				s.endUse(h)
-			}
-		}
-	}
-	if release {
-		for h := range s.stopBy {
+	stop := func(h *hold) {
+		if release && !h.inCallback {
 			s.endUse(h)
 		}
+		if !h.inUse || !h.from.syncStyle {
+			s.loseHold(h, clientsession.ReasonClosed)
+		}
+	}
+	for _, c := range s.calls {
+		if c.hold != nil && c.hold.lease != nil {
+			stop(c.hold)
+		}
+	}
+	for h := range s.stopBy {
+		stop(h)
 	}
 	s.applyEvents()
 	s.wakeSender()
@@ -199,8 +197,8 @@ func (s *session) awaitZero(ctx context.Context, counters ...*counter) bool {
 	return true
 }
 
-// flush requeues any interrupted jobs, and waits for the cluster to confirm all releases so far. If leave
-// is true, it also asks the cluster to close the session. It returns false if that was already requested.
+// flush releases the holds that are not in use, and waits for the cluster to confirm. If leave is true, it
+// also asks the cluster to close the session. It returns false if that was already requested.
 func (s *session) flush(leave bool) bool {
 	last := &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
@@ -209,8 +207,12 @@ func (s *session) flush(leave bool) bool {
 		return false
 	}
 	for _, c := range s.calls {
-		if c.hold != nil && s.interrupts(c.hold) {
+		switch h := c.hold; {
+		case h == nil:
+		case s.interrupts(h):
 			s.protocol.EndUnused(c.id)
+		case !leave && !h.inUse:
+			s.protocol.End(c.id)
 		}
 	}
 	if leave {

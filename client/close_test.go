@@ -218,7 +218,7 @@ func TestCloseWaitsForCallbacks(t *testing.T) {
 }
 
 // A function that does not return has as long as after a loss, and so long the locks that it has taken stay held too.
-// That limit also ends the wait of a Close that the function calls itself.
+// That limit also ends the wait of a Close that the function calls itself. Its own lock stays held until it returns.
 func TestCloseGivesUpOnCallback(t *testing.T) {
 	for name, test := range map[string]struct {
 		opts []client.Option
@@ -236,12 +236,13 @@ func TestCloseGivesUpOnCallback(t *testing.T) {
 				err := a.Mutex("outer").Do(t.Context(), func(context.Context, client.Token) error {
 					a.Mutex("inner").Lock()
 					began := time.Now()
-					for _, name := range []string{"outer", "inner"} {
+					for name, want := range map[string]time.Duration{"outer": test.want + time.Minute, "inner": test.want} {
 						others.Go(func() {
 							b.Mutex(name).Lock()
-							wantAfter(t, began, test.want)
+							wantAfter(t, began, want)
 						})
 					}
+					defer time.Sleep(time.Minute)
 					defer wantAfter(t, began, test.want)
 					return a.Close()
 				})

@@ -101,7 +101,7 @@ func (s *consumer[T]) take() (job *Delivery[T], err error) {
 
 // run calls the user's function. On success, it stores the job in s.finished to be acknowledged.
 func (s *consumer[T]) run(job *Delivery[T]) {
-	if !s.session.beginCallback() {
+	if !s.session.beginCallback(job.hold) {
 		return // Close requeues the job
 	}
 	defer s.session.endCallback()

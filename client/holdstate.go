@@ -39,8 +39,9 @@ type hold struct {
 	wanted    chan struct{} // nil without WithWanted; set at the grant
 	spanEnded chan struct{} // nil unless the hold is traced
 
-	slots []*coordv1.SlotRange // semaphore slots, excluding those being released; guarded by session.mu
-	inUse bool                 // work may depend on the hold, even if it is lost; guarded by session.mu
+	slots      []*coordv1.SlotRange // semaphore slots, excluding those being released; guarded by session.mu
+	inUse      bool                 // work may depend on the hold, even if it is lost; guarded by session.mu
+	inCallback bool                 // that work is a callback, after which the client ends the hold; guarded by session.mu
 
 	end         atomic.Pointer[holdEnd] // nil while held; set once, with session.mu held
 	pendingEnds atomic.Int32            // in-flight calls that end the hold on success; written under session.mu

@@ -3,6 +3,8 @@ package client_test
 import (
 	"context"
 	"maps"
+	"path"
+	"regexp"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,6 +45,23 @@ func TestShutdownKeepsHoldsUnderRunningWork(t *testing.T) {
 		wantErr(t, a.Shutdown(within(t, 5*time.Second)), context.DeadlineExceeded)
 		wantAfter(t, began, 6*time.Second)
 		wantKeptUntilStop(t, form, b, stop)
+		wantSessions(t, b, 1)
+	})
+}
+
+// Close is the program's release of a plain hold, but a callback releases its hold by returning.
+func TestCloseKeepsHoldsUnderRunningCallbacks(t *testing.T) {
+	forms := toldForms(context.Background())
+	maps.Copy(forms, syncForms())
+	callback := regexp.MustCompile(`Do|Run|Once`)
+	eachForm(t, forms, func(t *testing.T, form holdForm, cluster *coordtest.Cluster, _ <-chan exit) {
+		a, b := cluster.Dial(), cluster.Dial()
+		stop := form.begin(a)
+		defer stop()
+		testenv.Must(t, a.Close())
+		if callback.MatchString(path.Base(t.Name())) {
+			wantKeptUntilStop(t, form, b, stop)
+		}
 		wantSessions(t, b, 1)
 	})
 }

@@ -107,7 +107,10 @@ func endings() []ending {
 		return func(x *optionScene) { x.revokeHold(false); then(x) }
 	}
 	release := func(x *optionScene) { x.release(errStopped) }
-	closeClient := func(x *optionScene) { x.must(x.c.Close()) }
+	closeClient := func(x *optionScene) {
+		x.must(x.c.Close())
+		release(x) // a callback keeps its hold until it returns
+	}
 	shutDown := func(x *optionScene) {
 		closed := start(func() { x.must(x.c.Shutdown(background)) })
 		settle()

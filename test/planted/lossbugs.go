@@ -33,6 +33,9 @@ func lossBugs() []bug {
 		{"loss-shutdown-releases", "the timeout of Shutdown releases a lock under running work", tests + "TestShutdownKeepsHoldsUnderRunningWork", []edit{{
 			"client/close.go", "keep := s.inUse.n > 0", "keep := false",
 		}}},
+		{"loss-close-releases", "Close releases a lock under a running callback", tests + "TestCloseKeepsHoldsUnderRunningCallbacks", []edit{{
+			"client/close.go", " && !h.inCallback", "",
+		}}},
 		{"loss-shutdown-keeps-jobs", "a kept lock also keeps the jobs", tests + "TestShutdownRequeuesJobsBesideAKeptLock", []edit{{
 			"client/close.go", "	s.flush(false)\n", "",
 		}}},
