@@ -104,10 +104,7 @@ func (s *subject) produce(command object, n int) (string, error) {
 func (s *subject) hold(command object, ending string, work func() error) (string, error) {
 	h := holdRecord{id: s.nextID(), do: fmt.Sprint(command["do"]), name: fmt.Sprint(command["name"]), called: time.Now()}
 	end := object{"do": ending, "id": h.id}
-	r, err := s.exchange(merge(command, object{"id": h.id}), "held", "busy", "unavailable", "lost", "cancelled")
-	if r.outcome() == "cancelled" { // the hold was lost before the driver could report it
-		r, err = s.exchange(end, "lost")
-	}
+	r, err := s.exchange(merge(command, object{"id": h.id}), "held", "busy", "unavailable", "lost")
 	if err != nil || r.outcome() != "held" {
 		return r.outcome(), err
 	}

@@ -16,7 +16,7 @@ class Driver:
         """Start without a client."""
         self._client = None
         self._holds = {}  # by id
-        self._endings = {}  # a future for the command that ends the work under a hold, by id
+        self._events = {}  # by id; each queue gets the notice of a loss, and the command that ends the work
         self._tasks = set()
 
     async def serve(self):
@@ -26,7 +26,7 @@ class Driver:
         async for line in lines:
             command = json.loads(line)
             if command["do"] in protocol.ENDINGS:
-                self._endings[command["id"]].set_result(command["do"])
+                self._events[command["id"]].put_nowait(command["do"])
             else:
                 task = asyncio.create_task(self._run(command))
                 self._tasks.add(task)
@@ -42,14 +42,12 @@ class Driver:
 
     async def _work(self, command, hold):
         self._holds[command["id"]] = hold
-        ending = self._endings[command["id"]] = asyncio.get_running_loop().create_future()
+        events = self._events[command["id"]] = asyncio.Queue()
+        hold.on_lost(lambda: events.put_nowait("cancelled"))
         protocol.write_held(command, hold)
-        try:
-            return await asyncio.shield(ending)
-        except asyncio.CancelledError:
-            protocol.write(command, "cancelled")
-            await ending
-            raise
+        while (event := await events.get()) == "cancelled":
+            protocol.write(command, event)
+        return event
 
     async def _do_client(self, command):
         self._client = coordd.AsyncClient(**protocol.settings(command))

@@ -1,6 +1,7 @@
 """The driver for coordd.Client. Each command runs in a thread of its own."""
 
 import json
+import queue
 import sys
 import threading
 import time
@@ -16,14 +17,14 @@ class Driver:
         """Start without a client."""
         self._client = None
         self._holds = {}  # by id
-        self._endings = {}  # the command that ends the work under a hold, by id
+        self._events = {}  # by id; each queue gets the notice of a loss, and the command that ends the work
 
     def serve(self):
         """Run the commands of the input."""
         for line in sys.stdin:
             command = json.loads(line)
             if command["do"] in protocol.ENDINGS:
-                self._endings[command["id"]] = command["do"]
+                self._events[command["id"]].put(command["do"])
             elif command["do"] == "block":
                 self._run(command)
             else:
@@ -39,18 +40,12 @@ class Driver:
 
     def _work(self, command, hold):
         self._holds[command["id"]] = hold
-        try:
-            protocol.write_held(command, hold)
-            self._await_ending(command)
-        except BaseException:
-            protocol.write(command, "cancelled")
-            self._await_ending(command)
-            raise
-        return self._endings.pop(command["id"])
-
-    def _await_ending(self, command):
-        while command["id"] not in self._endings:
-            time.sleep(0.01)  # the client can interrupt a thread only between two instructions
+        events = self._events[command["id"]] = queue.SimpleQueue()
+        hold.on_lost(lambda: events.put("cancelled"))
+        protocol.write_held(command, hold)
+        while (event := events.get()) == "cancelled":
+            protocol.write(command, event)
+        return event
 
     def _do_client(self, command):
         self._client = coordd.Client(**protocol.settings(command))
@@ -77,8 +72,8 @@ class Driver:
         self._client.queue(command["name"]).put(command["value"], timeout=command.get("timeout"))
 
     def _do_send_all(self, command):
-        queue = self._client.queue(command["name"])
-        return {"sent": queue.send_all(command["values"], timeout=command.get("timeout"))}
+        jobs = self._client.queue(command["name"])
+        return {"sent": jobs.send_all(command["values"], timeout=command.get("timeout"))}
 
     def _do_count(self, command):
         with self._client.lock(command["name"]) as hold:

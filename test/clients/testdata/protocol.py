@@ -1,4 +1,4 @@
-"""What the two drivers for Python share. ../doc.go describes the protocol."""
+"""What the drivers and holders for Python share. ../doc.go describes the protocol."""
 
 import asyncio
 import contextlib
@@ -40,8 +40,27 @@ def write_failure(command, error):
 
 
 def settings(command):
-    """Return the arguments of a client."""
-    return {name: value for name, value in command.items() if name not in ("do", "id")}
+    """Return the arguments of a driver's client, whose work outlasts a loss until the test ends it."""
+    return {"interrupt": False, **{name: value for name, value in command.items() if name not in ("do", "id")}}
+
+
+def handles(client, kind, command):
+    """Return a holder's object, and the one that has its `hold`. They differ only for a condition."""
+    name, options = command["id"], {key: command[key] for key in ("interrupt", "lock_delay") if key in command}
+    if kind == "condition":
+        lock = client.lock(name, **options)
+        return client.condition(name, lock), lock
+    if kind == "shared":
+        kind, options = "lock", {**options, "shared": True}
+    handle = getattr(client, kind)({"lock_all": [name, name + "+"], "flight": name[:-2]}.get(kind, name), **options)
+    return handle, handle
+
+
+def call_with(handle, kind, function, stop):
+    """Let an election, queue, flight or Once call a holder's function."""
+    if kind in ("election", "queue"):
+        return (handle.run if kind == "election" else handle.work)(function, stop=stop, grace=0)
+    return handle.do("0", function) if kind == "flight" else handle.do(function)
 
 
 def count_sockets():
