@@ -76,7 +76,8 @@ func run(args []string) error {
 	if recipes[name] == nil {
 		return fmt.Errorf("name one of the recipes %v", slices.Sorted(maps.Keys(recipes)))
 	}
-	if err := recipes[name](); !errors.Is(err, context.Canceled) {
+	// Work that stops after a loss also returns context.Canceled, but that is a failure.
+	if err := recipes[name](); !errors.Is(err, context.Canceled) || errors.Is(err, client.ErrLost) {
 		return err
 	}
 	return nil

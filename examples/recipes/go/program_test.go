@@ -6,10 +6,15 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/testenv"
 )
@@ -37,6 +42,18 @@ func (f *fixture) describe(kind client.Kind, name string) *client.Description {
 	d, err := f.other.Describe(f.ctx, kind, name)
 	testenv.Must(f, err)
 	return d
+}
+
+// revoke revokes the session of an object's holder. The object stays held until the holder has stopped its work.
+func (f *fixture) revoke(kind client.Kind, name string) {
+	f.Helper()
+	session, err := strconv.ParseUint(string(f.describe(kind, name).Holders[0].Session), 16, 64)
+	testenv.Must(f, err)
+	conn, err := grpc.NewClient("passthrough:///"+f.endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	testenv.Must(f, err)
+	defer conn.Close()
+	_, err = coordv1.NewSessionServiceClient(conn).RevokeSession(f.ctx, &coordv1.RevokeSessionRequest{SessionId: session})
+	testenv.Must(f, err)
 }
 
 // awaitWaiter returns when a call waits for an object that the other client holds.
@@ -121,10 +138,10 @@ func (p *program) succeeds() {
 	}
 }
 
-// fails checks that the program exits with an error that contains the message.
+// fails checks that the program exits with code 1 and an error that contains the message.
 func (p *program) fails(message string) {
 	p.t.Helper()
-	if rest, err := p.wait(); err == nil || len(rest) > 0 || !strings.Contains(p.stderr.String(), message) {
+	if rest, err := p.wait(); p.Cmd.ProcessState.ExitCode() != 1 || len(rest) > 0 || !strings.Contains(p.stderr.String(), message) {
 		p.t.Fatalf("the recipe ended with %v, want the error %q; it printed\n%s%s", err, message, rest, &p.stderr)
 	}
 }

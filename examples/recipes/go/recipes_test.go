@@ -7,16 +7,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
-	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
 	"coordd.dev/coordtest"
@@ -43,23 +38,26 @@ func TestRecipes(t *testing.T) {
 	for _, l := range languages {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()
-			command, endpoint := l.prepare(t), startNode(t)
-			other, err := client.Dial(t.Context(), endpoint, client.WithName("other"), client.WithTTL(time.Hour))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer other.Close()
+			command := l.prepare(t)
 			var running sync.WaitGroup // the checks mostly wait, and t.Parallel would run only one per CPU
-			for title, check := range checks {
-				running.Go(func() {
-					t.Run(title, func(t *testing.T) {
-						ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
-						defer cancel()
-						check(&fixture{t, ctx, endpoint, other, command})
+			runAll := func(checks map[string]func(*fixture)) {
+				endpoint := startNode(t)
+				other, err := client.Dial(t.Context(), endpoint, client.WithName("other"), client.WithTTL(time.Hour))
+				testenv.Must(t, err)
+				t.Cleanup(func() { testenv.Must(t, other.Close()) })
+				for title, check := range checks {
+					running.Go(func() {
+						t.Run(title, func(t *testing.T) {
+							ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+							defer cancel()
+							check(&fixture{t, ctx, endpoint, other, command})
+						})
 					})
-				})
+				}
 			}
-			running.Wait()
+			defer running.Wait()
+			runAll(checks)
+			runAll(map[string]func(*fixture){"Loss in mid-work": checkLossInMidWork}) // it uses the same names
 		})
 	}
 }
@@ -190,14 +188,44 @@ func checkReadersAndWriter(f *fixture) {
 func checkStopOnLoss(f *fixture) {
 	p := f.start("stop-on-loss").prints("fetch mail").finishWork()
 	f.wantHolders(client.KindLock, "mailbox", "recipe")
-	session, err := strconv.ParseUint(string(f.describe(client.KindLock, "mailbox").Holders[0].Session), 16, 64)
-	testenv.Must(f, err)
-	conn, err := grpc.NewClient("passthrough:///"+f.endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	testenv.Must(f, err)
-	defer conn.Close()
-	_, err = coordv1.NewSessionServiceClient(conn).RevokeSession(f.ctx, &coordv1.RevokeSessionRequest{SessionId: session, Now: true})
-	testenv.Must(f, err)
+	f.revoke(client.KindLock, "mailbox")
 	p.prints("stopped: the lock is lost").succeeds()
+}
+
+// checkLossInMidWork checks that each recipe stops its work after a loss, so that the client need not end the process.
+func checkLossInMidWork(f *fixture) {
+	var running sync.WaitGroup
+	for _, r := range []struct {
+		args, task string
+		kind       client.Kind
+		name       string
+	}{
+		{"run-under-lock", "write the report", client.KindLock, "report"},
+		{"skip-if-busy", "make the backup", client.KindLock, "backup"},
+		{"wait-with-timeout 60", "deploy", client.KindLock, "deploy"},
+		{"read-catalog", "read the catalog", client.KindLock, "catalog"},
+		{"write-catalog", "write the catalog", client.KindLock, "catalog"},
+		{"stop-on-loss", "fetch mail", client.KindLock, "mailbox"},
+		{"use-slot", "train on GPU 0", client.KindSemaphore, "gpus"},
+		{"lead host-a:80", "schedule jobs", client.KindElection, "scheduler"},
+	} {
+		running.Go(func() {
+			f.Run(r.args, func(t *testing.T) {
+				f := &fixture{t, f.ctx, f.endpoint, f.other, f.command}
+				p := f.start(strings.Fields(r.args)...).prints(r.task)
+				f.revoke(r.kind, r.name)
+				switch r.name {
+				case "mailbox":
+					p.prints("stopped: the lock is lost").succeeds()
+				case "scheduler":
+					p.prints(r.task) // it is elected again
+				default:
+					p.fails("lost")
+				}
+			})
+		})
+	}
+	running.Wait()
 }
 
 func checkSlots(f *fixture) {

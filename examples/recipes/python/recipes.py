@@ -9,14 +9,14 @@ from work import work
 
 
 def run_under_lock(client: coordd.Client) -> None:
-    with client.lock("report"):
-        work("write the report")
+    with client.lock("report") as hold:
+        work("write the report", hold)
 
 
 def skip_if_busy(client: coordd.Client) -> None:
     try:
-        with client.lock("backup", timeout=0):
-            work("make the backup")
+        with client.lock("backup", timeout=0) as hold:
+            work("make the backup", hold)
     except coordd.NotAcquired as busy:
         for holder in busy.holders:
             print("skipped: held by", holder.name)
@@ -24,46 +24,45 @@ def skip_if_busy(client: coordd.Client) -> None:
 
 def wait_with_timeout(client: coordd.Client, seconds: float) -> None:
     try:
-        with client.lock("deploy", timeout=seconds):
-            work("deploy")
+        with client.lock("deploy", timeout=seconds) as hold:
+            work("deploy", hold)
     except coordd.NotAcquired:
         print("gave up")
 
 
 def fenced_write(client: coordd.Client, url: str) -> None:
-    with client.lock("orders/42", interrupt=False) as hold:
-        hold.check()
+    with client.lock("orders/42", interrupt=False) as hold:  # the store rejects a late write
         request = urllib.request.Request(url, b"paid", {"Fencing-Token": str(hold.token)}, method="PUT")
         urllib.request.urlopen(request, timeout=30).close()
 
 
 def read_catalog(client: coordd.Client) -> None:
-    with client.lock("catalog", shared=True):
-        work("read the catalog")
+    with client.lock("catalog", shared=True) as hold:
+        work("read the catalog", hold)
 
 
 def write_catalog(client: coordd.Client) -> None:
-    with client.lock("catalog"):
-        work("write the catalog")
+    with client.lock("catalog") as hold:
+        work("write the catalog", hold)
 
 
 def stop_on_loss(client: coordd.Client) -> None:
     try:
         with client.lock("mailbox") as hold:
             while True:
-                work("fetch mail")
-                hold.sleep(60)  # a lost lock cannot interrupt time.sleep
+                work("fetch mail", hold)  # calls hold.check() between short steps
+                hold.sleep(60)  # unlike time.sleep, raises HoldLost
     except coordd.HoldLost:
         print("stopped: the lock is lost")
 
 
 def use_slot(client: coordd.Client) -> None:
     with client.semaphore("gpus", 2) as hold:
-        work(f"train on GPU {hold.slot}")
+        work(f"train on GPU {hold.slot}", hold)
 
 
 def lead(client: coordd.Client, address: str) -> None:
-    client.election("scheduler").run(lambda _: work("schedule jobs"), address)
+    client.election("scheduler").run(lambda leadership: work("schedule jobs", leadership), address)
 
 
 def find_leader(client: coordd.Client) -> None:
@@ -79,7 +78,7 @@ def submit_job(client: coordd.Client, file: str) -> None:
 
 def process_jobs(client: coordd.Client) -> None:
     def resize(job: coordd.Delivery) -> None:
-        work(f"resize {job.value}, attempt {job.attempt}")
+        work(f"resize {job.value}, attempt {job.attempt}", job)
 
     stop = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stop.set())

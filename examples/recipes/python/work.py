@@ -1,14 +1,29 @@
 """A placeholder for a real program's work."""
 
+from __future__ import annotations
+
+import select
 import sys
+
+import coordd
+
+STEP = 0.05  # seconds
 
 
 class WorkFailed(Exception):
     """The work did not succeed."""
 
 
-def work(task: str) -> None:
-    """Print the task and read a line. Raise WorkFailed with that line unless it is empty."""
+def work(task: str, hold: coordd.Hold | None = None) -> None:
+    """Print the task and read a line. Raise WorkFailed with that line unless it is empty.
+
+    Like all work under a hold, it proceeds in short steps and checks the hold between them. If it continued after a
+    loss, the process would exit with code 79.
+    """
     print(task, flush=True)
-    if answer := sys.stdin.readline().strip():
-        raise WorkFailed(answer)
+    with open(sys.stdin.fileno(), "rb", buffering=0, closefd=False) as answers:  # select does not see buffered lines
+        while not select.select([answers], [], [], STEP)[0]:
+            if hold:
+                hold.check()
+        if answer := answers.readline().decode().strip():
+            raise WorkFailed(answer)
