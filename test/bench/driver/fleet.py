@@ -55,6 +55,7 @@ class Worker:
         first = starting.acquire()
         for attempt in itertools.count():
             try:
+                # The benchmark counts losses, so a thread that is slow to wake up must not end the process.
                 with client.lock(f"{prefix}/{attempt}", interrupt=False) as hold:
                     self._holding.add(prefix)
                     if first:

@@ -33,7 +33,7 @@ async def keep(name: str, hold: aio.Hold) -> None:
     try:
         while True:
             report(name, "holds", hold.token)
-            await asyncio.sleep(INTERVAL)
+            await hold.sleep(INTERVAL)
     finally:
         if hold.lost:
             report(name, "lost")
