@@ -74,7 +74,10 @@ func (h *host) checkLogs() error {
 
 // checkHeld checks that the servers still have the lock that they took at their start.
 func (h *host) checkHeld() error {
-	holders, err := h.cluster.holders(client.KindLock, "running/"+h.name)
+	if h.running() == "" {
+		return nil
+	}
+	holders, err := h.cluster.holders(client.KindLock, h.running())
 	if err == nil && len(holders) < len(h.servers) {
 		return fmt.Errorf("running/%s has only the holders %v", h.name, holders)
 	}

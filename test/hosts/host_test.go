@@ -47,8 +47,11 @@ func newHost(t *testing.T, c *cluster, s spec) *host {
 		t.Fatalf("prepare %s: %v\n%s", s.name, err, out)
 	}
 	env := []string{
-		"SHOP=" + s.name, "COORD_ENDPOINTS=" + c.endpoints(t, h.dir, s.proxy),
+		"RUNNING=" + h.running(), "COORD_ENDPOINTS=" + c.endpoints(t, h.dir, s.proxy),
 		"PYTHON=" + *python, "PYTHONPATH=" + checkout + "/clients/python/src", "PYTHONDONTWRITEBYTECODE=",
+	}
+	if s.serve == goServer {
+		env = append(env, "GO_SERVER="+daemons.BuildForTest(t, "coordd.dev/test/hosts/testdata/goserver", s.edits...))
 	}
 	addresses := reserve(t, 2)
 	send := overHTTP(s.name, addresses)
@@ -64,6 +67,14 @@ func newHost(t *testing.T, c *cluster, s spec) *host {
 	}
 	h.load = newLoad(t, send)
 	return h
+}
+
+// running returns the name of the lock that each process holds from startup until shutdown, or "" if there is none.
+func (h *host) running() string {
+	if h.outage {
+		return ""
+	}
+	return "running/" + h.name
 }
 
 // starting limits the hosts that start at a time. Interpreters compute for seconds when they start, and a new client

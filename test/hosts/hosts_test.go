@@ -16,6 +16,7 @@ import (
 
 	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/markdown"
+	"coordd.dev/test/overlay"
 )
 
 var (
@@ -33,14 +34,18 @@ type spec struct {
 	prepare string // runs once
 	serve   string // runs a server on $PORT until it gets TERM
 	proxy   string // between the host and the nodes: nginx, haproxy, or none
+
+	edits  []overlay.Edit // for the Go server
+	outage bool           // its processes hold no lock from startup until shutdown, because they would lose it
 }
 
 const (
-	gunicorn = `env DJANGO_SETTINGS_MODULE=settings "$PYTHON" -m gunicorn views -b 127.0.0.1:$PORT --timeout 120 --graceful-timeout 120 `
+	gunicorn = `env DJANGO_SETTINGS_MODULE=settings "$PYTHON" -m gunicorn views -b 127.0.0.1:$PORT --timeout 600 --graceful-timeout 120 `
 	uvicorn  = `"$PYTHON" -m uvicorn --host 127.0.0.1 --port $PORT --no-access-log `
 	celery   = `"$PYTHON" -m celery -A tasks worker -n $PORT@localhost -Q $PORT -c 8 --prefetch-multiplier 1 --without-mingle --without-gossip`
 	esbuild  = `node_modules/esbuild/bin/esbuild server.mjs --bundle --platform=node --outfile=server.cjs `
 	vitest   = `node node_modules/vitest/vitest.mjs run --no-cache --no-color --testTimeout 0 --hookTimeout 0`
+	goServer = `"$GO_SERVER"`
 )
 
 var specs = []spec{
@@ -57,21 +62,21 @@ var specs = []spec{
 	{name: "node-commonjs", prepare: esbuild + "--external:coordd", serve: "node server.cjs"},
 	{name: "node-bundle", prepare: esbuild + "--minify && rm -r node_modules", serve: "node server.cjs"},
 	{name: "node-vitest", serve: vitest},
+	{name: "go", serve: goServer},
 	{name: "python-nginx", serve: gunicorn + "--threads 8", proxy: "nginx"},
 	{name: "python-haproxy", serve: uvicorn + "fastapi_async:app", proxy: "haproxy"},
 	{name: "node-nginx", serve: "node server.mjs", proxy: "nginx"},
 	{name: "node-haproxy", serve: "node server.mjs", proxy: "haproxy"},
 }
 
-func TestHosts(t *testing.T) {
-	c := startCluster(t)
+// newHosts prepares the hosts that the -hosts flag selects.
+func newHosts(t *testing.T, c *cluster, specs []spec) (hosts []*host) {
 	const imports = "import gunicorn, gevent, django, fastapi, uvicorn, celery, redis"
 	if out, err := exec.CommandContext(t.Context(), *python, "-c", imports).CombinedOutput(); err != nil {
 		testenv.Missing(t, "%s: %v; CONTRIBUTING.md says what to install\n%s", *python, err, out)
 	}
 	selected, err := regexp.Compile(*only)
 	testenv.Must(t, err)
-	var hosts []*host
 	for _, s := range specs {
 		if selected.MatchString(s.name) {
 			hosts = append(hosts, newHost(t, c, s))
@@ -80,25 +85,33 @@ func TestHosts(t *testing.T) {
 	if len(hosts) == 0 {
 		t.Fatalf("no host matches %q", *only)
 	}
-	// all takes a step in all hosts at once. It leaves out those that have failed.
-	all := func(name string, step func(*host) error) {
-		began := time.Now()
-		var steps sync.WaitGroup
-		for _, h := range hosts {
-			steps.Go(func() {
-				if h.failed {
-					return
-				}
-				if err := step(h); err != nil {
-					h.failed = true
-					h.load.cancel()
-					t.Errorf("%s: %s: %v\n%s", h.name, name, err, h.logs())
-				}
-			})
-		}
-		steps.Wait()
-		t.Logf("%s: %.0f s", name, time.Since(began).Seconds())
+	return hosts
+}
+
+// stepAll takes a step in all hosts at once. It leaves out those that have failed.
+func stepAll(t *testing.T, hosts []*host, name string, step func(*host) error) {
+	began := time.Now()
+	var steps sync.WaitGroup
+	for _, h := range hosts {
+		steps.Go(func() {
+			if h.failed {
+				return
+			}
+			if err := step(h); err != nil {
+				h.failed = true
+				h.load.cancel()
+				t.Errorf("%s: %s: %v\n%s", h.name, name, err, h.logs())
+			}
+		})
 	}
+	steps.Wait()
+	t.Logf("%s: %.0f s", name, time.Since(began).Seconds())
+}
+
+func TestHosts(t *testing.T) {
+	c := startCluster(t)
+	hosts := newHosts(t, c, specs)
+	all := func(name string, step func(*host) error) { stepAll(t, hosts, name, step) }
 
 	all("start", (*host).start)
 	end := time.Now().Add(*duration)
@@ -143,8 +156,8 @@ func TestPlantedMistakes(t *testing.T) {
 		name, old, new, want string
 		check                func(*host) error
 	}{
-		{"shared-lock", "() => billing.nextNumber()", `{ mode: "shared" }, () => billing.nextNumber()`, "the count is wrong", (*host).checkJournal},
-		{"one-slot", "permit.slot", "0", "slot 0 has two users", (*host).checkJournal},
+		{"shared-lock", "({ token }) =>", `{ mode: "shared" }, ({ token }) =>`, "the count is wrong", (*host).checkJournal},
+		{"one-slot", "number, slot,", "number, 0,", "slot 0 has two users", (*host).checkJournal},
 		{"no-close", "client.close()", "process.exit()", "still has running/no-close", (*host).stopOne},
 		{"refused", "const shop =", `const shop = "x".repeat(300) +`, "503", (*host).awaitAnswers},
 	} {
@@ -171,7 +184,7 @@ func TestManualHasTheSamples(t *testing.T) {
 	blocks := markdown.Read(t, root+"/docs/frameworks.md").Code()
 	files, err := filepath.Glob("testdata/*/*.*")
 	testenv.Must(t, err)
-	sample := regexp.MustCompile(`(?s)The sample begins\.\n(.*\n)\S+ The sample ends\.`)
+	sample := regexp.MustCompile(`(?s)The sample begins\.\n(.*?\n)\n?\S+ The sample ends\.`)
 	samples := 0
 	for _, file := range files {
 		if m := sample.FindStringSubmatch(read(t, file)); m != nil {

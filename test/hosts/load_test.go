@@ -29,8 +29,13 @@ const (
 // A sender asks server 0 or 1 for an invoice, and returns its number.
 type sender func(ctx context.Context, server int) (int, error)
 
-// errNoAnswer is what a sender gets from a server that starts or stops.
-var errNoAnswer = errors.New("no answer")
+var (
+	// errNoAnswer is what a sender gets from a server that starts or stops.
+	errNoAnswer = errors.New("no answer")
+
+	// errUnavailable means that a request got the status 503, or that a task succeeded only after a retry.
+	errUnavailable = errors.New("unavailable")
+)
 
 // A load is callers that each send one request after the other.
 type load struct {
@@ -127,6 +132,9 @@ func overHTTP(shop string, addresses []string) sender {
 		}
 		defer response.Body.Close()
 		body, err := io.ReadAll(response.Body)
+		if response.StatusCode == http.StatusServiceUnavailable {
+			return 0, fmt.Errorf("%w: a request got %s: %s", errUnavailable, response.Status, body)
+		}
 		if response.StatusCode != http.StatusOK {
 			return 0, fmt.Errorf("a request got %s: %s", response.Status, body)
 		}
@@ -152,12 +160,23 @@ func overCelery(t *testing.T, shop, broker string, addresses []string) sender {
 			return 0, errNoAnswer
 		}
 		for ; ctx.Err() == nil; time.Sleep(pollInterval) {
-			if text, err := client.Get(ctx, "celery-task-meta-"+id).Bytes(); err == nil {
-				var task struct{ Result int }
-				if json.Unmarshal(text, &task) != nil {
-					return 0, fmt.Errorf("a task has failed: %s", text)
-				}
-				return task.Result, nil
+			text, err := client.Get(ctx, "celery-task-meta-"+id).Bytes()
+			if err != nil {
+				continue
+			}
+			var task struct {
+				Status  string
+				Result  json.RawMessage
+				Retries int
+			}
+			switch err := json.Unmarshal(text, &task); {
+			case task.Status == "RETRY":
+			case err != nil || task.Status != "SUCCESS":
+				return 0, fmt.Errorf("a task has failed: %s", text)
+			case task.Retries > 0:
+				return 0, fmt.Errorf("%w: a task was retried %d times", errUnavailable, task.Retries)
+			default:
+				return strconv.Atoi(string(task.Result))
 			}
 		}
 		return 0, errNoAnswer

@@ -9,8 +9,8 @@ const client = new Client({ ttl: 30_000 });
 const server = createServer(async (request, response) => {
   const shop = request.url.slice(1);
   try {
-    const number = await client.locks.request(`numbers/${shop}`, () => billing.nextNumber());
-    await client.semaphore(`printers/${shop}`, 4).request((permit) => billing.printInvoice(number, permit.slot));
+    const number = await client.locks.request(`numbers/${shop}`, ({ token }) => billing.nextNumber(token));
+    await client.semaphore(`printers/${shop}`, 4).request(({ slot, signal }) => billing.printInvoice(number, slot, signal));
     response.end(String(number));
   } catch (error) {
     response.writeHead(503).end(String(error));

@@ -1,10 +1,19 @@
-"""The work that the samples protect. It has no lock of its own, and writes what it does into the test's journal."""
+"""The work that the samples protect. It has no lock of its own, and writes what it does into the test's journal.
+
+The test makes requests long by creating the files that ../../outage_linux_test.go describes.
+"""
+import asyncio
+import itertools
 import os
 import random
 import time
 from pathlib import Path
 
-RUNNING = "running/" + os.environ["SHOP"]
+import coordd
+
+RUNNING = os.environ["RUNNING"]  # the name of a lock, or empty
+
+_PAGE_TIME = 0.1  # seconds
 
 _client = None
 _holds = {}  # by the id of the process, which changes with a fork
@@ -13,7 +22,7 @@ _holds = {}  # by the id of the process, which changes with a fork
 def hold_until_exit(client):
     """Let this process and each child that works take a shared lock, which only the end of the client releases."""
     global _client
-    _client = client
+    _client = client if RUNNING else None
     _check_hold()
 
 
@@ -21,6 +30,7 @@ def next_number(token):
     """Count so slowly that two callers without a lock get the same number. Fencing would hide that failure."""
     assert token > 0
     _check_hold()
+    _stall()
     number = _add_one(int(Path("counter").read_text()))
     time.sleep(random.uniform(0, 0.5))
     Path("counter").write_text(str(number))
@@ -28,11 +38,36 @@ def next_number(token):
     return number
 
 
-def print_invoice(number, slot):
-    """Use a slot for 1.5 s on average, which sets the pace of the test."""
+def pages(number):
+    """Return pages for 1.5 s on average, which sets the pace of the test."""
+    return itertools.count() if Path("endless").exists() else range(random.randint(1, 30))
+
+
+def print_page(page, slot):
+    """Use a slot for a moment."""
     _record("begin", slot)
-    time.sleep(random.uniform(0, 3))
+    time.sleep(_PAGE_TIME)
     _record("end", slot)
+
+
+async def print_invoice(number, slot):
+    """Use a slot for all pages. This is safe to cancel."""
+    _record("begin", slot)
+    try:
+        for _ in pages(number):
+            await asyncio.sleep(_PAGE_TIME)
+    finally:
+        _record("end", slot)
+
+
+def _stall():
+    try:
+        Path("stall").rename("stalled")
+    except FileNotFoundError:
+        return
+    while Path("stalled").exists():
+        time.sleep(_PAGE_TIME)
+    raise coordd.StaleToken("a later holder has written")
 
 
 def _check_hold():

@@ -14,10 +14,11 @@ client = coordd.Client(ttl=30)
 
 def invoice(shop):
     with client.lock(f"numbers/{shop}", interrupt=False) as hold:
-        hold.check()
-        number = billing.next_number(hold.token)
+        number = billing.next_number(hold.token)  # fenced
     with client.semaphore(f"printers/{shop}", 4) as permit:
-        billing.print_invoice(number, permit.slot)
+        for page in billing.pages(number):
+            permit.check()  # raises HoldLost
+            billing.print_page(page, permit.slot)
     return number
 
 
@@ -40,6 +41,8 @@ def serve(work):
         def do_POST(self):
             try:
                 status, answer = 200, work(self.path[1:])
+            except coordd.Error as error:
+                status, answer = 503, error
             except Exception as error:
                 status, answer = 500, error
             self.send_response_only(status)

@@ -10,11 +10,15 @@ client = coordd.Client(ttl=30)
 
 
 def invoice(request, shop):
-    with client.lock(f"numbers/{shop}", interrupt=False) as hold:
-        hold.check()
-        number = billing.next_number(hold.token)
-    with client.semaphore(f"printers/{shop}", 4) as permit:
-        billing.print_invoice(number, permit.slot)
+    try:
+        with client.lock(f"numbers/{shop}", interrupt=False) as hold:
+            number = billing.next_number(hold.token)  # fenced
+        with client.semaphore(f"printers/{shop}", 4) as permit:
+            for page in billing.pages(number):
+                permit.check()  # raises HoldLost
+                billing.print_page(page, permit.slot)
+    except coordd.Error as error:
+        return HttpResponse(str(error), status=503, content_type="text/plain")
     return HttpResponse(number)
 # The sample ends.
 
