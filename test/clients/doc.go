@@ -3,6 +3,7 @@
 //   - TestVectors replays the scripts in clients/vectors against mock nodes.
 //   - TestFaults, TestLeaderFails, TestBulkSend, TestTLS, TestIntermediateCA and TestCertificateExpires run a
 //     client against real coordd processes.
+//   - TestLoss checks what a loss, a shutdown and a close do to running work, for every way to acquire an object.
 //   - TestRandomFaults runs all clients together under random network faults.
 //   - TestOneLock and TestOneQueue run the Go client together with all other clients while leaders are killed.
 //   - TestRestoredCluster replaces a client's cluster with one restored from a backup.
@@ -45,7 +46,8 @@
 // When a call acquires a lock or another object, the driver reports "held" and starts a simulated
 // task. The task runs until the test sends a "release" command with the call's id ("ack" or "nack" for
 // a channel element). The driver then reports the final result, "ok" or "lost". If the client library
-// cancels the task before then, the driver reports "cancelled" but keeps waiting for the command.
+// gives notice of a loss before then, the driver reports "cancelled" but keeps waiting for the command.
+// It must therefore tell its client not to end the process (rule K30).
 //
 // A failed command reports one of the following results, with the error text in the "message" field:
 //
@@ -56,6 +58,34 @@
 //	unavailable  the client gave up
 //	unknown      the outcome is unknown
 //	error        anything else, such as an invalid setting
+//
+// # Losses
+//
+// TestLoss checks rules K30 and K31 for the Go, Python and TypeScript clients. A rival waits for each hold. After a
+// partition, and again after a revocation, the test checks both sides of the rule:
+//
+//   - Work that cannot be told, or that ignores the notice in Python, never overlaps the next holder. Its process
+//     ends first, with one line that names the object.
+//   - Work that listens is told before the next grant. Its process survives if the work stops, is exempt or is still
+//     within its lock delay. No asyncio task is cancelled.
+//
+// When the rival gets an object, the test pings the old holder. The reply shows whether the work was still running and had
+// been told, so these checks read no clock. Planted bugs prove them. The test also checks which holds are kept, and that no
+// process ends, when a grace period expires or a client is closed.
+//
+// The programs, testdata/holder*, use the same format as drivers. Add each new way to acquire an object to its holder
+// and to loss_ways_test.go.
+//
+//	do        fields                       effect
+//	client    ttl; on_lost and delegation  creates the client; must be sent first
+//	work      way, listen, cleanup,        acquires the object that the id names, and reports "held". If listen is set, it
+//	          interrupt, lock_delay        waits for a notice in that way, and reports "told". It then continues for cleanup
+//	                                       seconds, or else until "finish". A cancelled asyncio task reports "cancelled".
+//	finish                                 ends all work
+//	stop                                   stops the loops, with no grace period
+//	shutdown                               shuts down the client, with no grace period
+//	close                                  closes the client
+//	ping                                   only replies
 //
 // # Random faults
 //

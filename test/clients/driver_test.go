@@ -133,6 +133,8 @@ func encode(v any) string {
 	return string(text)
 }
 
+var errEnded = errors.New("the driver has ended")
+
 // A driver is a process that speaks the protocol in doc.go. Goroutines may use send, next and call at the same time.
 type driver struct {
 	t       *testing.T
@@ -141,13 +143,16 @@ type driver struct {
 	cmd     *exec.Cmd
 	in      io.Writer
 	results inbox[result]
+	stderr  testenv.Log
+	wait    func() error // waits until the process has exited and its output has been read
 }
 
 // start starts a driver, which is killed at the end of the test. Of the variables COORD_*, it sees only those in env.
 func (l language) start(ctx context.Context, t *testing.T, env ...string) *driver {
 	t.Helper()
 	cmd := exec.Command("sh", "-c", l.command)
-	cmd.Dir, cmd.Stderr = root, t.Output()
+	d := &driver{t: t, name: l.name, cmd: cmd}
+	cmd.Dir, cmd.Stderr = root, io.MultiWriter(t.Output(), &d.stderr)
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "COORD_") }), env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that signals reach the children of the shell
 	in, errIn := cmd.StdinPipe()
@@ -159,13 +164,18 @@ func (l language) start(ctx context.Context, t *testing.T, env ...string) *drive
 	testenv.Must(t, cmd.Start())
 
 	ctx, cancel := context.WithCancelCause(ctx)
-	d := &driver{t: t, ctx: ctx, name: l.name, cmd: cmd, in: in}
+	d.ctx, d.in = ctx, in
 	var reader sync.WaitGroup
 	reader.Go(func() { cancel(d.read(out, started)) })
-	t.Cleanup(func() {
-		_ = d.signal(syscall.SIGKILL) // the test may have killed it
+	d.wait = sync.OnceValue(func() error {
 		reader.Wait()
-		_ = cmd.Wait() // it reports the signal
+		return cmd.Wait()
+	})
+	t.Cleanup(func() {
+		if !d.exited() {
+			_ = d.signal(syscall.SIGKILL) // it may be exiting
+		}
+		_ = d.wait() // it reports the signal
 	})
 	return d
 }
@@ -179,8 +189,11 @@ func (d *driver) read(out io.Reader, started func()) error {
 		}
 		d.results.add(r)
 	}
-	return errors.New("the driver has ended")
+	return errEnded
 }
+
+// exited reports whether the process has closed its output.
+func (d *driver) exited() bool { return errors.Is(context.Cause(d.ctx), errEnded) }
 
 func (d *driver) signal(s syscall.Signal) error { return syscall.Kill(-d.cmd.Process.Pid, s) }
 

@@ -1,5 +1,5 @@
-// Runs driver.mjs with the bug that the argument names. Each bug replaces a function of the standard library or
-// changes a public class, so it does not depend on the client's source.
+// Runs driver.mjs, or the module in the second argument, with the bug that the first argument names. Each bug replaces a
+// function of the standard library or changes a public class, so it does not depend on the client's source.
 
 import { Socket } from "node:net";
 import { OutcomeUnknownError } from "../../../clients/typescript/dist/index.js";
@@ -39,7 +39,11 @@ const bugs = {
       done(error);
     };
   },
+  /** Never aborts the signal of a hold. */
+  no_notice() {
+    AbortController.prototype.abort = () => {};
+  },
 };
 
 bugs[process.argv[2]]();
-await import("./driver.mjs");
+await import(`./${process.argv[3] ?? "driver"}.mjs`);

@@ -1,10 +1,12 @@
-"""Runs driver_sync.py with the bug that the argument names.
+"""Runs driver_sync.py, or the module in the second argument, with the bug that the first argument names.
 
 Each bug replaces a function of the standard library or a public class, so it does not depend on the client's source.
 """
 
 import itertools
 import json
+import logging
+import os
 import re
 import runpy
 import socket
@@ -82,5 +84,15 @@ def leaked_socket():
     socket.socket.close = socket.socket.detach
 
 
+def no_exit():
+    """Let work continue after it has overrun its hold."""
+    os._exit = lambda status: None
+
+
+def early_exit():
+    """End the process at the notice of a loss."""
+    logging.getLogger("coordd").addFilter(lambda record: record.coordd["event"] != "lost" or os._exit(79))
+
+
 globals()[sys.argv[1]]()
-runpy.run_module("driver_sync")
+runpy.run_module(sys.argv[2] if len(sys.argv) > 2 else "driver_sync")
