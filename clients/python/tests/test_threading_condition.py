@@ -169,9 +169,10 @@ def test_c13_wait_for_with_a_timeout(both):
 
 def test_c14_the_predicate_runs_under_the_lock(both):
     condition, seen = both.Condition(), []
+    waiter = start_waiter(condition, lambda: condition.wait_for(lambda: seen.append(is_held(condition)) or seen[1:]))
     with condition:
-        condition.wait_for(lambda: seen.append(is_held(condition)) or len(seen) > 1, BRIEF)
-        assert is_held(condition)
+        condition.notify()
+    assert waiter.result()
     assert len(seen) >= 2 and all(seen)
 
 
@@ -218,3 +219,11 @@ def test_c19_notify_all_wakes_all(both):
     with condition:
         condition.notify_all()
     assert results(jobs) == [True] * 4
+
+
+def test_c22_locked(both):
+    if not hasattr(condition := both.Condition(), "locked"):
+        return  # threading has it since Python 3.14
+    assert not condition.locked()
+    with condition:
+        assert condition.locked()
