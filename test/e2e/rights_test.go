@@ -95,6 +95,23 @@ func TestConflictWithoutReadPermission(t *testing.T) {
 	testenv.Must(t, hold.Unlock(ctx))
 }
 
+// TransferTo skips its check of the candidate if the leader may not read the election.
+func TestTransferWithoutReadPermission(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	c := startWithRights(ctx, t, map[string]string{"deployer": `{"kind":"*","name":"deploy","verbs":["acquire"]}`})
+	cl, err := client.Dial(ctx, c.Target(), client.WithCredentialsFile(c.tokenFile("deployer")), client.WithTTL(time.Hour))
+	testenv.Must(t, err)
+	defer cl.Close()
+	leader, err := cl.Election("deploy").Campaign(ctx, "")
+	testenv.Must(t, err)
+	if err := leader.TransferTo(ctx, "000000000000002a"); !errors.Is(err, client.ErrReleased) {
+		t.Errorf("a transfer to an absent candidate returns %v, want a resignation", err)
+	}
+	_, err = cl.Election("deploy").Campaign(ctx, "")
+	testenv.Must(t, err)
+}
+
 // A team needs no rights outside its prefix.
 func TestTeamWithOnePrefix(t *testing.T) {
 	t.Parallel()
