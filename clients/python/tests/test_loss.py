@@ -123,8 +123,25 @@ def test_the_loss_of_an_inner_hold_leaves_the_outer_one(client, operator, name):
         assert client.lock(name).locked()
 
 
+def await_callback(hold):
+    hold.on_lost((told := threading.Event()).set)
+    assert told.wait(PATIENCE)
+
+
+def test_the_callbacks_of_a_released_hold_ignore_an_outer_loss(client, operator, name):
+    told = []
+    with pytest.raises(coordd.HoldLost), client.lock(name) as outer:
+        with client.semaphore(name) as inner:
+            inner.on_lost(lambda: told.append(True))
+        operator.take_away(client, "lock", name)
+        await_callback(outer)
+        assert not inner.lost and not told
+
+
 @pytest.mark.parametrize("interrupt", [True, False])
-@pytest.mark.parametrize("wait", [work, lambda hold: hold.sleep(3600)], ids=["check", "sleep"])
+@pytest.mark.parametrize("wait", [
+    work, lambda hold: hold.sleep(3600), await_callback, lambda hold: until(lambda: hold.lost),
+], ids=["check", "sleep", "on_lost", "lost"])
 def test_an_inner_hold_reports_the_loss_of_an_outer_one(client, operator, name, interrupt, wait):
     with pytest.raises(coordd.HoldLost, match="outer"), client.lock(f"{name}/outer"):
         with client.lock(f"{name}/inner", interrupt=interrupt) as inner:

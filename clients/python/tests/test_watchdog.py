@@ -9,7 +9,7 @@ import coordd
 from coordd._core.nodes import Nodes
 from coordd._core.waiting import sleep
 from coordd._core.watchdog import watchdog
-from support import PATIENCE, SOURCES, assert_ends_quietly, until
+from support import PATIENCE, SOURCES, Job, assert_blocked, assert_ends_quietly, until
 
 TTL = 1000  # so long that a stalled machine changes no deadline noticeably
 
@@ -191,6 +191,38 @@ def test_a_silent_node_does_not_delay_the_worker_of_a_lost_leader(client, name, 
     client.queue(name).put("mail")
     with pytest.raises(coordd.HoldLost), client.election(name).campaign() as leadership:
         client.queue(name).work(lambda _: None)
+
+
+@pytest.mark.parametrize("call, error", [
+    (lambda client: client.map("a").get("key"), coordd.Unavailable),
+    (lambda client: client.queue("a").put("mail"), coordd.OutcomeUnknown),
+    (lambda client: client.lock("a").acquire(), coordd.Unavailable),
+], ids=["read", "change", "acquisition"])
+def test_calls_outside_of_a_block_fail_before_the_deadline(connect, name, monkeypatch, call, error):
+    async def stall(_, request):
+        request.in_doubt = True
+        stalled.append(request)
+        await sleep(3600)
+
+    client, stalled, left = connect(ttl=TTL), [], [1000]
+    (lock := client.lock(name)).acquire()
+    client.event(name).set()  # leaves an idle session
+    monkeypatch.setattr(lock.hold._grant, "time_left", lambda: left[0])
+    monkeypatch.setattr(lock.hold._grant, "_least_time", lambda: 1999)
+    monkeypatch.setattr("coordd._core.grant.sleep", lambda _: sleep(0.005))
+    with monkeypatch.context() as patch:
+        patch.setattr(Nodes, "send", stall)
+        job = Job(call, client)
+        until(lambda: stalled)
+        expire(lock.hold, TTL)
+        assert_blocked(job)
+        left[0] = 999
+        with pytest.raises(error, match="deadline of a lost hold"):
+            job.result()
+    with pytest.raises(coordd.HoldLost):
+        lock.release()
+    until(lambda: not client._runner.link().overdue.is_set)
+    assert client.event(name).is_set()
 
 
 def test_a_revoked_hold_does_not_hurry_other_releases(connect, name):
