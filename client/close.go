@@ -78,6 +78,7 @@ func (s *session) close(release bool) {
 	s.awaitWork()
 	s.mu.Lock()
 	keep := s.inUse.n > 0
+	s.keepsHolds = keep
 	s.mu.Unlock()
 	if !keep {
 		s.end()

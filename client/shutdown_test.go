@@ -66,6 +66,17 @@ func TestCloseKeepsHoldsUnderRunningCallbacks(t *testing.T) {
 	})
 }
 
+// A program may exit as soon as Do returns, so the release must have been sent by then.
+func TestCallbackThatClosesItsClientReleasesBeforeDoReturns(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		a, b := cluster.Dial(), cluster.Dial()
+		err := a.Mutex("m").Do(t.Context(), func(context.Context, client.Token) error { return a.Close() })
+		cluster.Pause(a) // the process exits
+		wantErr(t, err, client.ErrLost)
+		wantEqual(t, "TryLock", b.Mutex("m").TryLock(), true)
+	})
+}
+
 func TestGracePeriodKeepsHoldsUnderRunningWork(t *testing.T) {
 	for name := range toldForms(t.Context()) {
 		t.Run(name, func(t *testing.T) {
