@@ -172,6 +172,12 @@ async def test_reentry_is_refused_in_a_task(aclient, name):
         await aclient.lock(name).acquire()
 
 
+@in_event_loop
+async def test_a_task_that_has_only_read_the_hold_waits_for_the_lock(aclient, name):
+    await asyncio.create_task((lock := aclient.lock(name)).acquire())
+    assert is_held(lock.hold) and not await lock.acquire(timeout=0.01)
+
+
 @pytest.mark.parametrize("form", ["acquire", "enter", "generator"])
 @pytest.mark.parametrize("copies_context", [False, True])
 def test_a_pool_thread_waits_for_a_lock_that_it_acquired_for_someone_else(client, name, form, copies_context):
