@@ -100,9 +100,10 @@ def test_the_fixtures_ignore_the_environment_and_close_their_clients(run_pytest,
         def test_forgets_to_release(coordd_client, coordd_async_client):
             assert coordd_client.lock("a").acquire()
             assert asyncio.run(coordd_async_client.lock("b").acquire())
+            coordd_client.lock("c").__enter__()
 
         def test_finds_them_free(coordd_client):
-            assert not coordd_client.lock("a").locked() and not coordd_client.lock("b").locked()
+            assert not any(coordd_client.lock(name).locked() for name in "abc")
     """).assert_outcomes(passed=2)
 
 
