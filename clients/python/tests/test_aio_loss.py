@@ -6,6 +6,8 @@ import sys
 import pytest
 
 import coordd
+from coordd._core.waiting import Flag
+from coordd._core.watchdog import watchdog
 from support import BRIEF, async_until, in_event_loop, lose, until
 
 
@@ -153,6 +155,24 @@ async def test_a_cancellation_by_the_program_waits_for_the_work_and_is_not_hidde
     with pytest.raises(asyncio.CancelledError):
         await task
     assert seen
+
+
+@in_event_loop
+async def test_a_wait_that_fails_after_its_block_has_ended_is_not_watched(aclient, name, monkeypatch):
+    async def fail(calls, _name, _lock, held, _deadline):
+        calls.abandon(held)
+        await left.wait()
+        raise coordd.Unavailable
+
+    left = Flag()
+    monkeypatch.setattr("coordd._core.operations.await_signal", fail)
+    async with (condition := aclient.condition(name)) as hold:
+        waiter = asyncio.create_task(condition.wait())
+        await async_until(lambda: hold._grant.ended)
+    left.set()
+    with pytest.raises(coordd.Unavailable):
+        await waiter
+    assert hold._grant not in watchdog._watched and not hold.lost
 
 
 @in_event_loop
