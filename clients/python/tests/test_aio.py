@@ -6,6 +6,7 @@ import time
 import pytest
 
 import coordd
+from coordd._core.calls import Calls
 from support import BRIEF, PATIENCE, async_until, in_event_loop, lasts, until
 
 
@@ -55,14 +56,16 @@ async def test_a_blocked_event_loop_does_not_stop_the_renewals(coordd_endpoints,
 
 
 @in_event_loop
-async def test_5000_tasks_wait_for_a_semaphore_in_order(aclient, operator, name):
-    semaphore, slots, order = aclient.semaphore(name, 8), set(), []
+async def test_5000_tasks_wait_for_a_semaphore_in_order(aclient, operator, name, monkeypatch):
+    """Tasks that hold permits at the same time can resume in any order, so this records the order of the grants."""
+    semaphore, slots, numbers, grants, grant = aclient.semaphore(name, 8), set(), {}, [], Calls.grant
+    monkeypatch.setattr(Calls, "grant", lambda *args: grants.append(new := grant(*args)) or new)
 
     async def run(number):
         async with semaphore as permit:
             assert permit.slot in range(8) and permit.slot not in slots
             slots.add(permit.slot)
-            order.append(number)
+            numbers[permit._grant] = number
             await asyncio.sleep(0)
             slots.remove(permit.slot)
 
@@ -74,7 +77,7 @@ async def test_5000_tasks_wait_for_a_semaphore_in_order(aclient, operator, name)
         task.cancel()
     ends = await asyncio.gather(*tasks, return_exceptions=True)
     assert all(end is None or isinstance(end, asyncio.CancelledError) for end in ends)
-    assert order[:300] == list(range(300))
+    assert [numbers[each] for each in grants[:300]] == list(range(300))
     until(lambda: not operator.holders("semaphore", name) and not operator.waiters("semaphore", name))
 
 

@@ -48,7 +48,7 @@ def test_close_loses_all_sessions_while_one_ends(connect, name, interleave):
     with pytest.raises(coordd.HoldLost), client.lock(f"{name}/1", interrupt=False) as ending:
         with client.lock(f"{name}/2", interrupt=False):
             sessions = client._runner.link().sessions
-            interleave(lambda: sessions._close_all(bool), lambda: sessions._live.pop(ending._grant.session, None))
+            interleave(lambda: sessions._lose_all(bool), lambda: sessions._live.pop(ending._grant.session, None))
 
 
 def test_turns_survive_the_departure_of_all_waiters(interleave):
