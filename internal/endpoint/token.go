@@ -103,11 +103,3 @@ func readToken(path string) (string, error) {
 	}
 	return ParseToken(path, string(data))
 }
-
-// TokenKey is the context key under which coordctl passes its [TokenSource] to client.Dial. This keeps
-// token sources out of the client's public API.
-type TokenKey struct{}
-
-// OverrunKey is the context key under which coordtest and coordctl pass a func(error) to client.Dial. The
-// client calls that function instead of ending the process (rule A10).
-type OverrunKey struct{}
