@@ -17,8 +17,7 @@ func (s *session) beginUse(h *hold) {
 	}
 }
 
-// endUse records that the client no longer has to protect the work under h. It is idempotent. The caller
-// must hold s.mu.
+// endUse undoes beginUse and cancels the stop deadline of h. It is idempotent. The caller must hold s.mu.
 func (s *session) endUse(h *hold) {
 	if !h.inUse {
 		return

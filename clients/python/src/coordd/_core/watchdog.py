@@ -93,7 +93,7 @@ class Watchdog:
             await sleep(pause)
 
     def _watch(self) -> Iterator[float]:
-        """Act on the deadlines, and yield the seconds until the next look at them."""
+        """Act on the deadlines, and yield the seconds until the next check."""
         while True:
             try:
                 pause = _TICK
@@ -103,7 +103,7 @@ class Watchdog:
                     elif self.forget(work):
                         work.overrun()
                 yield pause
-            finally:  # before the look at the work, so that `watch` either starts a thread or is seen
+            finally:  # before the check below, so that work added by a concurrent `watch` is not missed
                 self._running.release()
             if not self._watched or not self._running.acquire(blocking=False):
                 return

@@ -74,9 +74,11 @@ class Queue(_signatures.Queue):
 
         The worker stops taking jobs when the `stop` event is set, the client shuts down or this call is interrupted.
         Running jobs have `grace` seconds to finish. After that, they are marked as lost, and each is requeued when it
-        ends, without increasing its attempt count. With asyncio, they are also cancelled. A thread cannot be, so after
-        2 s this method returns without it, and its job is requeued at exit. However, it waits for a job that is already
-        acknowledged, and for all jobs if it was called inside the block of another hold.
+        ends, without increasing its attempt count. With asyncio, they are also cancelled.
+
+        A thread cannot be cancelled. If it is still running 2 s later, this method returns, and the job is requeued at
+        exit. However, the method waits for a job that is already acknowledged, and for all jobs if it was called inside
+        the block of another hold.
 
         May raise ClientClosed or Refused (for example, if the client lacks permission to receive at startup). Raises
         Unavailable if all nodes belong to another cluster at startup.
