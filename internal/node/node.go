@@ -65,6 +65,8 @@ type Node struct {
 	tokenFloor  tokenFloor
 	clientFiles chan struct{} // see newClientFiles
 
+	rejections atomic.Pointer[map[string]bool] // whether each kind of reloaded file is rejected; see watchFiles
+
 	health   *health
 	ready    chan struct{} // closed when the node is ready for the first time
 	stopping chan struct{} // closed when shutdown begins
