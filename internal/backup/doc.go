@@ -22,8 +22,8 @@
 //     passed through. A file in a newer format yields [ErrNewer]. Newer formats are recognizable because
 //     every format begins with "coordd backup" and a version number, and ends with the SHA-256.
 //  3. A Reader buffers at most one frame, even if the lengths in the file are corrupt.
-//  4. A Schedule deletes only files that match its own naming scheme. It deletes a backup only after a newer
-//     one has been verified and is on disk.
+//  4. A Schedule deletes only backups that match its own naming scheme, and only after a newer one has been
+//     verified and is on disk. It chooses them by age, never because it failed to read them.
 //
 // This package treats snapshots as opaque. It does not reuse the snapshot file format in
 // raftstore/hraft, because the requirements differ. Snapshot files are read only by nodes of the same

@@ -99,7 +99,7 @@ func (s *Schedule) attempt(ctx context.Context) time.Duration {
 	if err == nil {
 		// The backup counts as successful even if deleting old backups fails, because an early retry would only fill
 		// the directory faster.
-		err = removeFiles(s.list(began, ""), s.cfg.Keep)
+		err = s.prune(began)
 		status.Last, next = began, s.cfg.Interval-time.Since(began)
 	}
 	if err != nil && ctx.Err() == nil {
@@ -114,14 +114,13 @@ func (s *Schedule) write(ctx context.Context, now time.Time) error {
 	if err := durable.MakeDir(s.cfg.Dir); err != nil {
 		return fmt.Errorf("create directory: %w", err)
 	}
-	if _, err := os.ReadDir(s.cfg.Dir); err != nil {
-		return fmt.Errorf("list backups: %w", err)
-	}
-	if err := removeFiles(s.list(now, partialSuffix), 0); err != nil { // left behind by a process that was killed
+	path := filepath.Join(s.cfg.Dir, now.UTC().Format(nameLayout)+s.nameSuffix())
+	f, err := durable.Create(path, false)
+	if err != nil {
 		return err
 	}
-	path := filepath.Join(s.cfg.Dir, now.UTC().Format(nameLayout)+s.nameSuffix())
-	header, size, err := WriteFile(path, func(w io.Writer) error { return s.cfg.Write(ctx, w) }, stopWriter(ctx.Err))
+	defer f.Close()
+	header, size, err := Save(f, func(w io.Writer) error { return s.cfg.Write(ctx, w) }, stopWriter(ctx.Err))
 	if err != nil {
 		return err
 	}
@@ -137,23 +136,26 @@ type scheduledFile struct {
 	taken time.Time
 }
 
-// list returns this schedule's files whose names end in extension, newest first. It omits files with a timestamp in
-// the future. Such files were written while the clock was wrong, and would displace the backups that really are the
-// newest.
-func (s *Schedule) list(now time.Time, extension string) (files []scheduledFile) {
-	entries, _ := os.ReadDir(s.cfg.Dir) // the write method reports this error
+// list returns this schedule's backups, newest first. It omits files with a timestamp in the future. Such files were
+// written while the clock was wrong, and would displace the backups that really are the newest.
+func (s *Schedule) list(now time.Time) (files []scheduledFile, err error) {
+	entries, err := os.ReadDir(s.cfg.Dir)
+	if err != nil {
+		return nil, fmt.Errorf("list backups: %w", err)
+	}
 	for _, e := range slices.Backward(entries) {
-		stamp, own := strings.CutSuffix(e.Name(), s.nameSuffix()+extension)
+		stamp, own := strings.CutSuffix(e.Name(), s.nameSuffix())
 		if taken, err := time.Parse(nameLayout, stamp); own && err == nil && e.Type().IsRegular() && !taken.After(now) {
 			files = append(files, scheduledFile{filepath.Join(s.cfg.Dir, e.Name()), taken})
 		}
 	}
-	return files
+	return files, nil
 }
 
-// removeFiles deletes files[keep:], and returns the last error.
-func removeFiles(files []scheduledFile, keep int) (last error) {
-	for _, f := range files[min(keep, len(files)):] {
+// prune deletes all but the newest backups, and returns the last error.
+func (s *Schedule) prune(now time.Time) error {
+	files, last := s.list(now)
+	for _, f := range files[min(s.cfg.Keep, len(files)):] {
 		if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			last = fmt.Errorf("delete old backup: %w", err)
 		}
@@ -163,7 +165,8 @@ func removeFiles(files []scheduledFile, keep int) (last error) {
 
 // lastGood returns when the newest intact backup was taken, or the zero time.
 func (s *Schedule) lastGood(ctx context.Context) time.Time {
-	for _, f := range s.list(time.Now(), "") {
+	files, _ := s.list(time.Now()) // if the error persists, the first attempt reports it
+	for _, f := range files {
 		file, err := os.Open(f.path)
 		if err == nil {
 			_, _, err = Inspect(io.TeeReader(file, stopWriter(ctx.Err)))

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"os"
@@ -68,9 +69,9 @@ func TestScheduleDeletesOnlyItsOldFiles(t *testing.T) {
 		cfg := hourly(t)
 		others := []string{
 			"notes", "coordd-by-hand-a.backup", "coordd-19990101T000000Z-a.backup.gz", "coordd-20990101T000000Z-a.backup",
-			"coordd-19990101T000000Z-b.backup", "coordd-19990101T000000Z-b.backup.partial",
+			"coordd-19990101T000000Z-b.backup",
 		}
-		putFiles(t, cfg.Dir, append(others, "coordd-19990101T000000Z-a.backup.partial")...)
+		putFiles(t, cfg.Dir, append(others, "coordd-19990101T000000Z-a.backup")...)
 		runFor(t, cfg, 150*time.Minute)
 		wantFiles(t, cfg.Dir, append(others, takenAt("0100"), takenAt("0200"))...)
 	})
@@ -122,5 +123,33 @@ func TestScheduleWaitsUntilReady(t *testing.T) {
 		cfg.Ready = func() bool { return time.Since(began) >= time.Minute }
 		runFor(t, cfg, 2*time.Minute)
 		wantFiles(t, cfg.Dir, takenAt("0001"))
+	})
+}
+
+// However often an attempt fails, and for whatever reason, the directory keeps exactly the files that it had.
+func TestFailedAttemptsChangeNothing(t *testing.T) {
+	for _, errno := range []error{syscall.EACCES, syscall.EMFILE, syscall.ENOSPC, syscall.EIO} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := hourly(t)
+			runFor(t, cfg, 90*time.Minute)
+			cfg.Keep, cfg.Write = 1, func(ctx context.Context, w io.Writer) error { return errors.Join(writeEmpty(ctx, w), errno) }
+			if got := runFor(t, cfg, 42*time.Minute); got.Failure != errno.Error() {
+				t.Errorf("the status is %+v, want the failure %q", got, errno)
+			}
+			wantFiles(t, cfg.Dir, takenAt("0000"), takenAt("0100"))
+		})
+	}
+}
+
+func TestScheduleKeepsFileThatAppears(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := hourly(t)
+		cfg.Write = func(ctx context.Context, w io.Writer) error {
+			putFiles(t, cfg.Dir, takenAt("0000"))
+			return writeEmpty(ctx, w)
+		}
+		if got := runFor(t, cfg, time.Minute); !strings.Contains(got.Failure, "exists") {
+			t.Errorf("the status is %+v, want a failure", got)
+		}
 	})
 }

@@ -4,13 +4,11 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash"
 	"hash/crc32"
 	"io"
 	"os"
-	"path/filepath"
 
 	"coordd.dev/internal/durable"
 )
@@ -22,8 +20,7 @@ const (
 	magic           = "coordd backup 1\n"
 	frameHeaderSize = 8
 
-	partialSuffix = ".partial"
-	syncBytes     = 4 << 20 // bytes to write between syncs
+	syncBytes = 4 << 20 // bytes to write between syncs
 )
 
 // A Header describes a backup. Numbers that some JSON tools would round are written as strings.
@@ -40,32 +37,23 @@ type Header struct {
 	StateHash     string `json:"state_hash"`
 }
 
-// WriteFile creates a backup file that only its owner can read, and returns the file's header and size. The
-// write function must produce a backup, for example with a [Writer].
-//
-// The file is written as path.partial, synced, and read back to verify it. Only then is it renamed to path, so
-// a file with that name is always complete. After an error, the partial file is removed. The bytes that are
-// read back are also written to verified, which can show progress or abort by returning an error.
+// WriteFile is like Save, but creates or replaces the file at path.
 func WriteFile(path string, write func(io.Writer) error, verified io.Writer) (Header, int64, error) {
-	partial := path + partialSuffix
-	header, size, err := writePartial(partial, write, verified)
+	f, err := durable.Create(path, true)
 	if err != nil {
-		_ = os.Remove(partial)
-		return header, 0, err
+		return Header{}, 0, err
 	}
-	if err := os.Rename(partial, path); err != nil {
-		return header, 0, err
-	}
-	return header, size, durable.SyncDir(filepath.Dir(path))
+	defer f.Close()
+	return Save(f, write, verified)
 }
 
-func writePartial(path string, write func(io.Writer) error, verified io.Writer) (header Header, size int64, err error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return header, 0, err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	err = write(&syncingWriter{file: f})
+// Save writes a backup to f, and returns its header and size. The write function must produce a backup, for example
+// with a [Writer].
+//
+// Save commits f only after it has synced the backup and read it back to verify it. The bytes that are read back are
+// also written to verified, which can show progress or abort by returning an error.
+func Save(f *durable.File, write func(io.Writer) error, verified io.Writer) (Header, int64, error) {
+	err := write(&syncingWriter{file: f.File})
 	if err == nil {
 		err = f.Sync()
 	}
@@ -73,9 +61,13 @@ func writePartial(path string, write func(io.Writer) error, verified io.Writer) 
 		_, err = f.Seek(0, io.SeekStart)
 	}
 	if err != nil {
-		return header, 0, err
+		return Header{}, 0, err
 	}
-	return Inspect(io.TeeReader(f, verified))
+	header, size, err := Inspect(io.TeeReader(f, verified))
+	if err != nil {
+		return Header{}, 0, err
+	}
+	return header, size, f.Commit()
 }
 
 // A syncingWriter syncs a file periodically while writing it. If a node uses the same disk, a single sync of several

@@ -16,7 +16,8 @@ const (
 )
 
 // WriteFile atomically creates or replaces the file at path, so a crash leaves either the old or the new
-// content. It uses path.new as a temporary file, so it must not be called concurrently for the same path.
+// content. It uses path.new as a temporary file, so the caller must be the only writer of path, as a node is in its
+// locked data directory. For any other path, use [Create].
 func WriteFile(path string, data []byte) error {
 	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, fileMode)
 	if err != nil {
@@ -33,17 +34,17 @@ func WriteFile(path string, data []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// CreateFile creates a new file. It returns fs.ErrExist if the file already exists. If the data cannot be
-// written, it removes the file.
+// CreateFile creates a new file with the given content, like [Create]. It never replaces a file.
 func CreateFile(path string, data []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
+	f, err := Create(path, false)
 	if err != nil {
 		return err
 	}
-	if err := writeAndClose(f, data); err != nil {
-		return errors.Join(err, os.Remove(path))
+	defer f.Close()
+	if _, err := f.Write(data); err != nil {
+		return err
 	}
-	return SyncDir(filepath.Dir(path))
+	return f.Commit()
 }
 
 // writeAndClose writes data to f and syncs it. It closes f even after an error.

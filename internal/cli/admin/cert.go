@@ -172,8 +172,10 @@ func (c *certIssuer) init(hosts []string) error {
 	client := "client-" + firstClient
 	for _, name := range []string{"ca", "node", client} {
 		for _, path := range []string{c.path(name), c.keyPath(name)} {
-			if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+			if _, err := os.Lstat(path); err == nil {
 				return c.failure(fmt.Errorf("%s already exists", path), "choose another --dir, or move the file aside")
+			} else if !errors.Is(err, fs.ErrNotExist) {
+				return c.failure(err, "")
 			}
 		}
 	}

@@ -109,7 +109,7 @@ type debugNodeJSON struct {
 	err error
 }
 
-// run writes the archive. If ctx is cancelled, it removes the partial archive.
+// run writes the archive. If ctx is cancelled, it leaves no file behind.
 func (c *debugCollector) run(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, time.Duration(c.Timeout))
 	defer cancel()
@@ -128,12 +128,16 @@ func (c *debugCollector) run(ctx context.Context) error {
 	if c.archive, err = createDebugArchive(c.path); err != nil {
 		return debugFailure(c.path, err)
 	}
+	defer c.archive.file.Close()
 	result, err := c.collect(limited, nodes)
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		return errors.Join(err, c.archive.remove())
+		return err
+	}
+	if result.Bytes, err = c.archive.commit(); err != nil {
+		return debugFailure(c.path, err)
 	}
 	return c.report(result)
 }
@@ -156,7 +160,7 @@ func debugFailure(path string, err error) *app.Failure {
 	return f
 }
 
-// collect queries all nodes concurrently and finishes the archive.
+// collect queries all nodes concurrently and fills the archive.
 func (c *debugCollector) collect(ctx context.Context, nodes []nodeJSON) (result debugJSON, err error) {
 	fmt.Fprintf(c.Stderr, "coordctl: collecting from %s, which may take up to %s\n", humanize.Plural(len(nodes), "node"), humanize.Duration(time.Duration(c.Timeout)))
 	result = debugJSON{File: c.path, Nodes: make([]debugNodeJSON, len(nodes))}
@@ -173,9 +177,6 @@ func (c *debugCollector) collect(ctx context.Context, nodes []nodeJSON) (result 
 	}
 	status := diagnoseCluster(c.App, nodes)
 	if err := c.archive.addOwnFiles(c.App, &status, result.Nodes, c.names); err != nil {
-		return result, debugFailure(c.path, err)
-	}
-	if result.Bytes, err = c.archive.close(); err != nil {
 		return result, debugFailure(c.path, err)
 	}
 	return result, nil

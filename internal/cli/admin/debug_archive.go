@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path"
 	"runtime"
 	"strings"
@@ -15,11 +14,12 @@ import (
 	"time"
 
 	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/durable"
 )
 
 // A debugArchive is a .tar.gz file. All its files are in one folder, so that it can be unpacked anywhere.
 type debugArchive struct {
-	file *os.File
+	file *durable.File
 	root string
 	now  time.Time
 
@@ -29,9 +29,10 @@ type debugArchive struct {
 	folders map[string]bool
 }
 
-// createDebugArchive creates an archive that only its owner can read. It fails if the file exists.
+// createDebugArchive creates an archive that only its owner can read. It fails if the file exists. The
+// caller must close the archive's file.
 func createDebugArchive(name string) (*debugArchive, error) {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := durable.Create(name, false)
 	if err != nil {
 		return nil, err
 	}
@@ -64,19 +65,16 @@ func (d *debugArchive) add(name string, data []byte) error {
 	return err
 }
 
-// close completes the archive and returns its size.
-func (d *debugArchive) close() (size int64, err error) {
-	err = errors.Join(d.tar.Close(), d.gzip.Close())
-	if info, e := d.file.Stat(); e == nil {
-		size = info.Size()
+// commit completes the archive, gives it its name, and returns its size.
+func (d *debugArchive) commit() (int64, error) {
+	if err := errors.Join(d.tar.Close(), d.gzip.Close()); err != nil {
+		return 0, err
 	}
-	return size, errors.Join(err, d.file.Close())
-}
-
-// remove deletes an incomplete archive.
-func (d *debugArchive) remove() error {
-	_ = d.file.Close() // the file is being discarded, and may already be closed
-	return os.Remove(d.file.Name())
+	info, err := d.file.Stat()
+	if err != nil {
+		return 0, err
+	}
+	return info.Size(), d.file.Commit()
 }
 
 // safeFileName sanitizes a name for use as a file name. Names come from the nodes, so path separators must

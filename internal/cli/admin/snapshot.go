@@ -16,6 +16,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/backup"
 	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/durable"
 	"coordd.dev/internal/humanize"
 )
 
@@ -147,7 +148,14 @@ func readFailure(verb, name string, err error) error {
 
 // writeFailure converts an error from writing a backup into a Failure.
 func writeFailure(name string, err error) error {
-	return &app.Failure{Action: "snapshot save " + humanize.Quote(name), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
+	f := &app.Failure{Action: "snapshot save " + humanize.Quote(name), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
+	switch {
+	case errors.Is(err, durable.ErrNotRegular):
+		f.Hint = "name a regular file, or pass - and redirect standard output"
+	case errors.Is(err, fs.ErrExist):
+		f.Reason, f.Hint = "the file already exists", "choose another name, or pass --force"
+	}
+	return f
 }
 
 func snapshotSaveCommand(a *app.App) *cobra.Command {
@@ -159,8 +167,10 @@ func snapshotSaveCommand(a *app.App) *cobra.Command {
 includes every change acknowledged before the command started. You can take a backup at
 any time without interrupting clients. For scheduled backups, see coordd --backup-dir.
 
-coordctl writes to FILE.partial and renames it once the backup has been verified and
-synced to disk. The download fails if no data arrives for the duration of --timeout.
+coordctl writes to a temporary file next to FILE, and renames it once the backup has been
+verified and synced to disk. FILE must not be a symbolic link, a pipe or a device; to write
+to one, redirect standard output. The download fails if no data arrives for the duration
+of --timeout.
 
 Exit codes:
 
@@ -199,17 +209,17 @@ func saveToStdout(ctx context.Context, a *app.App) error {
 }
 
 func saveToFile(ctx context.Context, a *app.App, path string, force bool) error {
-	if _, err := os.Lstat(path); err == nil && !force {
-		return &app.Failure{Action: "snapshot save " + humanize.Quote(path), Reason: "the file already exists", Hint: "choose another name, or pass --force", Code: app.ExitFailed}
-	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	f, err := durable.Create(path, force)
+	if err != nil {
 		return writeFailure(path, err)
 	}
-	return receiveBackup(ctx, a, path, func(r io.Reader) error { return writeBackup(a, path, r) })
+	defer f.Close()
+	return receiveBackup(ctx, a, path, func(r io.Reader) error { return writeBackup(a, f, path, r) })
 }
 
-func writeBackup(a *app.App, path string, r io.Reader) error {
+func writeBackup(a *app.App, f *durable.File, path string, r io.Reader) error {
 	verifying := a.NewProgress("verifying", 0, humanize.Size)
-	h, size, err := backup.WriteFile(path, func(w io.Writer) (err error) {
+	h, size, err := backup.Save(f, func(w io.Writer) (err error) {
 		verifying.Total, err = io.Copy(w, io.TeeReader(r, a.NewProgress("saving", 0, humanize.Size)))
 		return err
 	}, verifying)
