@@ -83,26 +83,36 @@ func (c *Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// listenErrors reports malformed addresses, and ports that other machines could reach without TLS.
+// listenErrors reports malformed addresses, and ports that other machines could use without TLS or without
+// authentication. Embedded etcd has no ports of its own: it uses the peer port.
 func (c *Config) listenErrors() (errs []error) {
-	const certAndKey = "--cert-file and --key-file"
-	for _, l := range []struct {
-		flag, address, cert, tlsFlags string
-	}{
-		{"--listen-client", c.ListenClient, c.CertFile, certAndKey},
-		{"--listen-peer", c.ListenPeer, c.PeerCertFile, "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file"},
-		{"--listen-admin", c.ListenAdmin, c.CertFile, certAndKey},
-		{"--listen-redis", c.ListenRedis, c.CertFile, certAndKey},
+	const authFlags = "--client-cert-auth with --trusted-ca-file, or --credentials-file"
+	var forClients, forPeers string // what a public port lacks, and how to add it
+	switch authenticates := c.ClientCertAuth || c.CredentialsFile != ""; {
+	case c.CertFile == "" && !authenticates:
+		forClients = "without TLS and authentication anyone who can reach it has full access. Set --cert-file and --key-file, and either " + authFlags
+	case c.CertFile == "":
+		forClients = "without TLS anyone on the network could steal a client's credentials. Set --cert-file and --key-file"
+	case !authenticates:
+		forClients = "TLS alone does not authenticate clients, so anyone who can reach it has full access. Set " + authFlags
+	}
+	if c.PeerCertFile == "" { // with TLS, peers always need a certificate
+		forPeers = "without TLS anyone who can reach it could take every lock. Set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"
+	}
+	for _, l := range []struct{ flag, address, lack string }{
+		{"--listen-client", c.ListenClient, forClients},
+		{"--listen-peer", c.ListenPeer, forPeers},
+		{"--listen-admin", c.ListenAdmin, forClients},
+		{"--listen-redis", c.ListenRedis, forClients},
 	} {
 		host, _, err := net.SplitHostPort(l.address)
 		switch {
 		case l.flag == "--listen-redis" && l.address == "": // this port is optional
 		case err != nil:
 			errs = append(errs, fmt.Errorf("%s: address %q is not host:port", l.flag, l.address))
-		case !endpoint.IsLoopback(host) && l.cert == "" && !c.InsecureAllowRemote:
-			errs = append(errs, fmt.Errorf("%s %s: not a loopback address, and without TLS anyone who can reach it could take "+
-				"every lock. Set %s, or listen on 127.0.0.1, or use --insecure-allow-remote on a trusted network",
-				l.flag, l.address, l.tlsFlags))
+		case !endpoint.IsLoopback(host) && l.lack != "" && !c.InsecureAllowRemote:
+			errs = append(errs, fmt.Errorf("%s %s: not a loopback address, and %s. Alternatively, listen on 127.0.0.1, "+
+				"or use --insecure-allow-remote on a trusted network", l.flag, l.address, l.lack))
 		}
 	}
 	return errs

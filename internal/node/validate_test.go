@@ -40,7 +40,7 @@ func TestValidate(t *testing.T) {
 		{[]string{"--listen-admin", "7602"}, `"7602" is not host:port`},
 		{[]string{"--listen-redis", "127.0.0.1:7603", "--redis-unique-values", "--redis-queue"}, ""},
 		{[]string{"--listen-redis", ":7603"}, "--listen-redis :7603: not a loopback address"},
-		{[]string{"--listen-redis", ":7603", "--cert-file", "c", "--key-file", "k"}, ""},
+		{[]string{"--listen-redis", ":7603", "--cert-file", "c", "--key-file", "k", "--credentials-file", "f"}, ""},
 		{[]string{"--listen-redis", "7603"}, `--listen-redis: address "7603" is not host:port`},
 		{[]string{"--advertise-peer", "0.0.0.0:7601"}, "--advertise-peer: address \"0.0.0.0:7601\" means every interface"},
 		{[]string{"--advertise-client", "[::]:7601"}, "--advertise-client"},
@@ -63,6 +63,31 @@ func TestValidate(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(strings.Join(tt.args, " "), func(t *testing.T) { wantConfigError(t, tt.args, tt.want) })
 	}
+}
+
+func TestPublicPortsNeedAuthentication(t *testing.T) {
+	const withTLS = "--cert-file c --key-file k "
+	for _, port := range []string{"--listen-client", "--listen-admin", "--listen-redis"} {
+		for flags, want := range map[string]string{
+			"":                              "Set --cert-file and --key-file, and either --client-cert-auth",
+			"--credentials-file f":          "Set --cert-file and --key-file. ",
+			withTLS:                         "Set --client-cert-auth with --trusted-ca-file, or --credentials-file",
+			withTLS + "--trusted-ca-file a": port + " 192.0.2.1:1: not a loopback address, and TLS alone",
+
+			withTLS + "--trusted-ca-file a --client-cert-auth": "",
+			withTLS + "--credentials-file f":                   "",
+			withTLS + "--insecure-allow-remote":                "",
+			withTLS + port + " 127.0.0.1:1":                    "",
+		} {
+			for _, engine := range []string{EngineRaft, EngineEtcd} {
+				line := port + " 192.0.2.1:1 --engine " + engine + " " + flags
+				t.Run(line, func(t *testing.T) { wantConfigError(t, strings.Fields(line), want) })
+			}
+		}
+	}
+	const peerTLS = "--listen-peer 192.0.2.1:1 --peer-cert-file c --peer-key-file k"
+	wantConfigError(t, strings.Fields(peerTLS), "without --peer-trusted-ca-file")
+	wantConfigError(t, strings.Fields(peerTLS+" --peer-trusted-ca-file a"), "")
 }
 
 // wantConfigError checks the error for a command line. An empty want means that it is valid.
