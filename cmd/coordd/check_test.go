@@ -3,11 +3,13 @@ package main
 import (
 	"errors"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/input"
 	"coordd.dev/internal/testenv"
 )
 
@@ -23,6 +25,8 @@ func TestCheck(t *testing.T) {
 		"cert": string(pair.Cert), "key": string(pair.Key),
 		"config":   `{"strict": true, "max-ttl": "1s", "credentials-file": "broken"}`,
 		"broken":   `{"principals": [{"name": ""}]}`,
+		"misread":  `{"principals": [{"name": "ci", "certificates": ["ci"], "rules": [{"kind": "*", "name": "a,b", "verbs": ["read"], "deny": true}]}]}`,
+		"twice":    `{"client-cert-auth": true, "client-cert-auth": false}`,
 		"doubtful": `{"principals": [{"name": "ci", "certificates": ["ci"], "rules": [{"kind": "*", "name": "apps/*/prod", "verbs": ["read"]}]}]}`,
 	}
 	for name, content := range files {
@@ -44,6 +48,10 @@ func TestCheck(t *testing.T) {
 		{"--log-format json", "COORDD_LOG_FORMAT=xml", 0, nil},
 		{"--credentials-file doubtful", "", 0, []string{"warning: doubtful: ", "apps/*/prod"}},
 		{"--credentials-file doubtful --strict", "", exitFailed, nil},
+		{"--credentials-file misread", "", exitUsage, []string{"fault: --credentials-file", "use *, ?, [a-z] or {a,b}"}},
+		{"--config twice", "", exitUsage, []string{"fault: read config: twice: line 1: duplicate key", "remove one of them"}},
+		{"", "COORDD_CREDENTIAL_FILE=doubtful", exitUsage, []string{"fault: environment", "rename the variable to COORDD_CREDENTIALS_FILE"}},
+		{"--listen-client 192.0.2.1:7600 --cert-file cert --key-file key", "", exitUsage, []string{"fault: --listen-client", "Set --client-cert-auth"}},
 		{"--cert-file cert --key-file key", "", 0, []string{"not valid for 127.0.0.1", "expires at"}},
 		{"--peer-cert-file cert --peer-key-file key --peer-trusted-ca-file cert", "", exitUsage, []string{"fault: --peer-cert-file"}},
 		{"--listen-client :7601 --listen-admin 127.0.0.1:76020", "", exitUsage, []string{"--advertise-client", "same port", "up to 65535"}},
@@ -64,5 +72,28 @@ func TestCheck(t *testing.T) {
 	}
 	if entries, err := os.ReadDir("."); err != nil || len(entries) != len(files) {
 		t.Errorf("the checks have left the files %v, %v", entries, err)
+	}
+}
+
+func TestCheckRefusesHugeFiles(t *testing.T) {
+	t.Chdir(t.TempDir())
+	testenv.Must(t, os.WriteFile("small", []byte("text"), 0o600), os.WriteFile("huge", nil, 0o600), os.Truncate("huge", input.MaxFileSize+1))
+	const etcd = "--engine etcd --etcd-endpoints 127.0.0.1:1 "
+	for _, args := range []string{
+		"--config huge",
+		"--cert-file huge --key-file small",
+		"--cert-file small --key-file huge",
+		"--cert-file small --key-file small --trusted-ca-file huge",
+		"--peer-cert-file small --peer-key-file small --peer-trusted-ca-file huge",
+		etcd + "--etcd-username u --etcd-password-file huge",
+		etcd + "--etcd-cert-file huge --etcd-key-file small",
+		etcd + "--etcd-cert-file small --etcd-key-file huge",
+		etcd + "--etcd-trusted-ca-file huge",
+	} {
+		var out testenv.Log
+		code := execute(nil, strings.Fields("coordd check "+args), nil, &out, &out)
+		if code != exitUsage || !regexp.MustCompile(`(?m)^fault: .*huge is larger than the allowed 8 MiB`).MatchString(out.String()) {
+			t.Errorf("%s: exit code %d:\n%s", args, code, &out)
+		}
 	}
 }

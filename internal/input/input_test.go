@@ -92,7 +92,7 @@ func TestJSONAsPeopleWriteIt(t *testing.T) {
 		if err == nil {
 			err = d.Decode(&got)
 		}
-		if err != nil || !reflect.DeepEqual(got, want) || len(d.Doubts) > 0 {
+		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q is %v, %v", saved, got, err)
 		}
 	}
@@ -112,11 +112,7 @@ func TestJSONErrorsNameTheLine(t *testing.T) {
 		"{\n\"a\": 1,\n\"A\": {\"a\": 2}\n}": `line 3: duplicate key "A", also on line 2`,
 		"{\n\"a\": \"\xe9\"}":                "line 2: the file is not UTF-8",
 	} {
-		d, err := input.ParseJSON([]byte(saved))
-		if err == nil && len(d.Doubts) == 1 {
-			err = d.Doubts[0]
-		}
-		if err == nil || !strings.HasPrefix(err.Error(), want) {
+		if _, err := input.ParseJSON([]byte(saved)); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", saved, err, want)
 		}
 	}
@@ -133,4 +129,12 @@ func TestAnyTextAsJSON(t *testing.T) {
 			t.Fatalf("%s is %s, %v", text, got, err)
 		}
 	})
+}
+
+func TestEditDistance(t *testing.T) {
+	for pair, want := range map[[2]string]int{{"", "abc"}: 3, {"abc", ""}: 3, {"kitten", "sitting"}: 3, {"ab", "ba"}: 1, {"ß", "ss"}: 2} {
+		if got := input.EditDistance(pair[0], pair[1]); got != want {
+			t.Errorf("%q: %d, want %d", pair, got, want)
+		}
+	}
 }

@@ -2,6 +2,7 @@ package input
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,11 +16,6 @@ import (
 // and a trailing comma in an object or array.
 type Document struct {
 	Root *Node
-
-	// Doubts lists the problems that encoding/json silently tolerates: it uses the last of two duplicate
-	// keys, replaces invalid UTF-8, and stops at an extra closing bracket. Each error includes the line
-	// number.
-	Doubts []error
 
 	text     []byte // standard JSON; each value keeps its original offset
 	newlines []int  // offsets of the newlines in text
@@ -35,7 +31,7 @@ type Node struct {
 // Member returns the member that encoding/json would use for key. If there is none, it returns an empty
 // node on the same line as n.
 func (n *Node) Member(key string) *Node {
-	for _, c := range slices.Backward(n.Children) {
+	for _, c := range n.Children {
 		if strings.EqualFold(c.Key, key) {
 			return c
 		}
@@ -43,8 +39,9 @@ func (n *Node) Member(key string) *Node {
 	return &Node{Line: n.Line}
 }
 
-// ParseJSON parses a file that contains one JSON value, after converting it with [Text]. Errors include
-// the line number.
+// ParseJSON parses a file that contains one JSON value, after converting it with [Text]. It rejects the ambiguous
+// input that encoding/json tolerates: duplicate keys, invalid UTF-8 and an extra closing bracket. Errors include the
+// line number.
 func ParseJSON(data []byte) (*Document, error) {
 	text, err := Text(data)
 	if err != nil {
@@ -64,13 +61,11 @@ func ParseJSON(data []byte) (*Document, error) {
 	}
 	tokens := json.NewDecoder(bytes.NewReader(text))
 	tokens.UseNumber()
-	d.Root = d.readValue(tokens)
+	if d.Root, err = d.readValue(tokens); err != nil {
+		return nil, err
+	}
 	if rest := bytes.TrimSpace(text[tokens.InputOffset():]); len(rest) > 0 {
-		err := d.errorf(bytes.LastIndex(text, rest), "unexpected data after the end of the object")
-		if tokens.More() {
-			return nil, err
-		}
-		d.Doubts = append(d.Doubts, err)
+		return nil, d.errorf(bytes.LastIndex(text, rest), "unexpected data after the end of the object; remove it, or the bracket that ends the object too early")
 	}
 	return d, nil
 }
@@ -112,7 +107,10 @@ func (d *Document) standardize() error {
 		case ' ', '\t', '\r', '\n':
 			continue
 		case '"':
-			i = d.endOfString(i)
+			start := i
+			if i = d.endOfString(start); !utf8.Valid(text[start:i]) {
+				return d.errorf(start, "the file is not UTF-8; save it in that encoding")
+			}
 		case '}', ']':
 			if beforeLast >= 0 && text[last] == ',' && text[beforeLast] != '{' && text[beforeLast] != '[' {
 				text[last] = ' '
@@ -148,39 +146,39 @@ func (d *Document) endOfString(start int) int {
 			end++
 		}
 	}
-	end = min(end, len(d.text)-1)
-	if !utf8.Valid(d.text[start:end]) {
-		d.Doubts = append(d.Doubts, d.errorf(start, "the file is not UTF-8"))
-	}
-	return end
+	return min(end, len(d.text)-1)
 }
 
-// readValue reads the next value from in, which must contain valid JSON.
-func (d *Document) readValue(in *json.Decoder) *Node {
+// readValue reads the next value from in, which must contain valid JSON. It fails if an object has a duplicate key.
+func (d *Document) readValue(in *json.Decoder) (*Node, error) {
 	first, _ := in.Token()
 	n := &Node{Line: d.line(int(in.InputOffset()) - 1)}
 	if _, nested := first.(json.Delim); !nested {
-		return n
+		return n, nil
 	}
 	lines := make(map[string]int) // line of each key, case-folded as in encoding/json
 	for in.More() {
-		if first == json.Delim('[') {
-			n.Children = append(n.Children, d.readValue(in))
-			continue
+		var key string
+		var line int
+		if first == json.Delim('{') {
+			token, _ := in.Token()
+			key, _ = token.(string)
+			line = d.line(int(in.InputOffset()) - 1)
+			folded := strings.ToLower(strings.ToUpper(key))
+			if earlier, ok := lines[folded]; ok {
+				return nil, fmt.Errorf("line %d: duplicate key %q, also on line %d; remove one of them", line, key, earlier)
+			}
+			lines[folded] = line
 		}
-		token, _ := in.Token()
-		key, _ := token.(string)
-		line, folded := d.line(int(in.InputOffset())-1), strings.ToLower(strings.ToUpper(key))
-		if earlier, ok := lines[folded]; ok {
-			d.Doubts = append(d.Doubts, fmt.Errorf("line %d: duplicate key %q, also on line %d", line, key, earlier))
+		child, err := d.readValue(in)
+		if err != nil {
+			return nil, err
 		}
-		lines[folded] = line
-		member := d.readValue(in)
-		member.Key, member.Line = key, line
-		n.Children = append(n.Children, member)
+		child.Key, child.Line = key, cmp.Or(line, child.Line)
+		n.Children = append(n.Children, child)
 	}
 	_, _ = in.Token() // the closing bracket
-	return n
+	return n, nil
 }
 
 // line returns the line of the byte at an offset.

@@ -36,9 +36,27 @@ func Text(data []byte) ([]byte, error) {
 	return text, err
 }
 
-// ReadFile reads a file and converts it with [Text]. Errors include the file name.
+// MaxFileSize is the size limit of a file that a flag or setting names, in bytes. It is far above the size of any
+// bundle of CA certificates, and protects against a wrong path, such as that of a device or a disk image.
+const MaxFileSize = 8 << 20
+
+// ReadAll reads an open file, which may be a pipe. It fails as soon as it has read more than [MaxFileSize].
+func ReadAll(f *os.File) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(f, MaxFileSize+1))
+	if len(data) > MaxFileSize {
+		return nil, fmt.Errorf("%s is larger than the allowed %d MiB", f.Name(), MaxFileSize>>20)
+	}
+	return data, err
+}
+
+// ReadFile reads a file with [ReadAll] and converts it with [Text]. Errors include the file name.
 func ReadFile(path string) ([]byte, error) {
-	data, err := os.ReadFile(path)
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := ReadAll(f)
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"strings"
@@ -43,14 +44,14 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.BoolVar(&c.ManualUpgrade, "manual-upgrade", false, "after an upgrade, keep the old state machine version until you run coordctl upgrade finish, so that you can still roll back to the previous release")
 	f.Var((*input.DurationFlag)(&c.MaxTTL), "max-ttl", "maximum lease `time` that a client may request; use the same value on every node. After a restore, no locks are granted until the longest lease in the backup has expired")
 	c.tlsFlags(f)
-	c.Engine, c.LogFormat = EngineRaft, "text"
+	c.Engine, c.LogFormat, c.CredentialsFile = EngineRaft, "text", ""
 	AddEngineFlag(f, &c.Engine)
 	c.etcdFlags(f)
 	c.redisFlags(f)
-	f.String("config", "", "path to a JSON configuration `file`")
+	f.Var(new(singleFileFlag), "config", "path to a JSON configuration `file`")
 	f.Var((*lowercaseFlag)(&c.LogFormat), "log-format", "log format: `text|json`")
 	AddLogLevelFlag(f, &c.LogLevel)
-	f.StringVar(&c.CredentialsFile, "credentials-file", "", "JSON `file` of tokens and permissions, reloaded when it changes. If unset, every client has full access")
+	f.Var((*singleFileFlag)(&c.CredentialsFile), "credentials-file", "JSON `file` of tokens and permissions, reloaded when it changes. If unset, every client has full access")
 	f.BoolVar(&c.MetricsAuth, "metrics-auth", false, "serve /metrics and /debug/pprof only to principals with the read permission on cluster. Metrics contain the names of principals and channels")
 	f.StringVar(&c.AuditLog, "audit-log", "", "write an audit log of denied calls, administrative changes and new sessions to this `file`, or to stderr. SIGHUP reopens the file")
 	f.BoolVar(&c.AuditAll, "audit-all", false, "also write allowed reads and acquisitions to the audit log")
@@ -61,7 +62,7 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.Var((*input.ListFlag)(&c.APIHosts), "api-hosts", "additional host `names` that JSON clients and proxies may use to reach the node over loopback without TLS. IP addresses, localhost, the machine's host name and the node's own addresses are always allowed")
 	f.BoolVar(&c.NoConsole, "no-console", false, "do not serve the console on the admin port")
 	f.BoolVar(&c.Pprof, "pprof", false, "serve Go runtime profiles at /debug/pprof on the admin port")
-	f.BoolVar(&c.InsecureAllowRemote, "insecure-allow-remote", false, "allow connections from other machines without TLS; use only on a fully trusted network")
+	f.BoolVar(&c.InsecureAllowRemote, "insecure-allow-remote", false, "allow connections from other machines without TLS or without authentication; use only on a fully trusted network")
 }
 
 func (c *Config) tlsFlags(f *pflag.FlagSet) {
@@ -111,6 +112,21 @@ func (l *lowercaseFlag) Type() string   { return "string" }
 
 func (l *lowercaseFlag) Set(s string) error {
 	*l = lowercaseFlag(strings.ToLower(s))
+	return nil
+}
+
+// A singleFileFlag is a path that cannot be given twice with different values. Someone who names two files expects both
+// to apply, so using only the last one could drop a restriction.
+type singleFileFlag string
+
+func (f *singleFileFlag) String() string { return string(*f) }
+func (f *singleFileFlag) Type() string   { return "string" }
+
+func (f *singleFileFlag) Set(s string) error {
+	if *f != "" && string(*f) != s {
+		return fmt.Errorf("it is already set to %s; merge the files, and pass the flag only once", *f)
+	}
+	*f = singleFileFlag(s)
 	return nil
 }
 

@@ -38,38 +38,82 @@ func (c *Config) Load(flags *pflag.FlagSet, environ []string) (err error) {
 // over the --config file.
 //
 // An unknown key in the file is an error. An unknown environment variable is only a warning, because it may not
-// be a mistake: if a Kubernetes Service is named coordd, every pod gets variables such as COORDD_PORT.
+// be a mistake: if a Kubernetes Service is named coordd, every pod gets variables such as COORDD_PORT, and a rollback
+// leaves the variables of a newer release behind. The exception is a misspelled security setting.
 func mergeSettings(flags *pflag.FlagSet, environ []string) (warnings []string, err error) {
-	var errs []error
-	for _, kv := range environ {
-		key, value, _ := strings.Cut(kv, "=")
-		if !strings.HasPrefix(key, envPrefix) || value == "" {
-			continue
-		}
-		name := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(key, envPrefix), "_", "-"))
-		f := flags.Lookup(name)
-		switch {
-		case f == nil || f.Name == "help":
-			warnings = append(warnings, "environment variable "+key+" is not a coordd setting")
-		case !f.Changed:
-			if err := flags.Set(f.Name, value); err != nil {
-				errs = append(errs, fmt.Errorf("environment variable %s: %w", key, err))
-			}
-		}
-	}
-	slices.Sort(warnings)
+	unknown, err := mergeEnvironment(flags, environ)
+	errs := []error{err}
 	if f := flags.Lookup("config"); f != nil && f.Value.String() != "" {
-		fileWarnings, err := mergeFile(flags, f.Value.String())
-		warnings, errs = append(warnings, fileWarnings...), append(errs, err)
+		errs = append(errs, mergeFile(flags, f.Value.String()))
+	}
+	for _, key := range unknown {
+		if meant := misspelledSetting(flags, key); meant != "" {
+			errs = append(errs, fmt.Errorf("environment variable %s is not a coordd setting, but resembles the security setting %s, "+
+				"which is not set; rename the variable to %[2]s, or unset it", key, meant))
+		} else if strings.HasPrefix(key, envPrefix) {
+			warnings = append(warnings, "environment variable "+key+" is not a coordd setting")
+		}
 	}
 	return warnings, errors.Join(errs...)
 }
 
+// mergeEnvironment sets flags from environment variables. It returns the sorted names of the variables that are neither
+// empty nor settings.
+func mergeEnvironment(flags *pflag.FlagSet, environ []string) (unknown []string, err error) {
+	type variable struct{ key, value string }
+	seen := make(map[string]variable) // by flag name, which ignores the case of a variable's name
+	var errs []error
+	for _, kv := range environ {
+		key, value, _ := strings.Cut(kv, "=")
+		if value == "" {
+			continue
+		}
+		name, ours := strings.CutPrefix(key, envPrefix)
+		f := flags.Lookup(strings.ToLower(strings.ReplaceAll(name, "_", "-")))
+		if !ours || f == nil || f.Name == "help" {
+			unknown = append(unknown, key)
+			continue
+		}
+		if other, ok := seen[f.Name]; ok && other.value != value {
+			errs = append(errs, fmt.Errorf("environment variables %s and %s set --%s to different values; unset one of them", other.key, key, f.Name))
+		}
+		seen[f.Name] = variable{key, value}
+		if f.Changed {
+			continue
+		}
+		if err := flags.Set(f.Name, value); err != nil {
+			errs = append(errs, fmt.Errorf("environment variable %s: %w", key, err))
+		}
+	}
+	slices.Sort(unknown)
+	return unknown, errors.Join(errs...)
+}
+
+// misspelledSetting returns the variable of the security setting that key most resembles, among those that are off and
+// within two edits of it. It returns "" if there is none. The mistake can be in the prefix, as in COORD_CREDENTIALS_FILE.
+func misspelledSetting(flags *pflag.FlagSet, key string) (meant string) {
+	if key = strings.ToUpper(key); !strings.HasPrefix(key, "COORD") {
+		return "" // the variable belongs to another program
+	}
+	limit := 2
+	for _, name := range []string{
+		"config", "credentials-file", "client-cert-auth", "metrics-auth", "audit-log", "audit-all", "no-console",
+		"cert-file", "key-file", "trusted-ca-file", "peer-cert-file", "peer-key-file", "peer-trusted-ca-file",
+		"etcd-username", "etcd-password-file", "etcd-cert-file", "etcd-key-file", "etcd-trusted-ca-file",
+	} {
+		f, variable := flags.Lookup(name), envPrefix+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+		if distance := input.EditDistance(key, variable); distance <= limit && f.Value.String() == f.DefValue {
+			meant, limit = variable, distance-1
+		}
+	}
+	return meant
+}
+
 // mergeFile sets flags from a JSON file.
-func mergeFile(flags *pflag.FlagSet, path string) (warnings []string, err error) {
-	data, err := os.ReadFile(path)
+func mergeFile(flags *pflag.FlagSet, path string) error {
+	data, err := input.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("read config: %w", err)
+		return fmt.Errorf("read config: %w", err)
 	}
 	var settings map[string]any
 	doc, err := input.ParseJSON(data)
@@ -77,22 +121,15 @@ func mergeFile(flags *pflag.FlagSet, path string) (warnings []string, err error)
 		err = doc.Decode(&settings)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read config: %s: %w", path, err)
-	}
-	for _, doubt := range doc.Doubts {
-		warnings = append(warnings, fmt.Sprintf("%s: %v; edit the file to remove the ambiguity", path, doubt))
+		return fmt.Errorf("read config: %s: %w", path, err)
 	}
 	var errs []error
 	for _, m := range doc.Root.Children {
-		value, first := settings[m.Key]
-		if delete(settings, m.Key); !first {
-			continue
-		}
-		if err := setFromFile(flags, m.Key, value); err != nil {
-			errs = append(errs, fmt.Errorf("read config: %s: line %d: %q: %w", path, doc.Root.Member(m.Key).Line, m.Key, err))
+		if err := setFromFile(flags, m.Key, settings[m.Key]); err != nil {
+			errs = append(errs, fmt.Errorf("read config: %s: line %d: %q: %w", path, m.Line, m.Key, err))
 		}
 	}
-	return warnings, errors.Join(errs...)
+	return errors.Join(errs...)
 }
 
 // setFromFile sets a flag to a value from the config file, unless the flag is already set.

@@ -132,6 +132,9 @@ func TestBadSettings(t *testing.T) {
 		"not json":     {nil, "{\n\"name\": \"x\",\nx}", "line 3"},
 		"two objects":  {nil, `{} {}`, "unexpected data"},
 		"not object":   {nil, `["name"]`, "must contain an object, not a JSON array"},
+		"early end":    {nil, `{"name": "x"}}, "credentials-file": "f"}`, "unexpected data"},
+		"two keys":     {nil, "{\"client-cert-auth\": true,\n\"client-cert-auth\": false}", `line 2: duplicate key "client-cert-auth", also on line 1`},
+		"two names":    {[]string{"COORDD_client_cert_auth=0", "COORDD_CLIENT_CERT_AUTH=1"}, "", "set --client-cert-auth to different values"},
 		"wrong type":   {nil, `{"bootstrap-expect": "three"}`, `"bootstrap-expect"`},
 		"null":         {nil, `{"name": null}`, "must be a string, a number"},
 		"list of list": {nil, `{"join": [1]}`, "list of strings"},
@@ -151,11 +154,49 @@ func TestBadSettings(t *testing.T) {
 
 func TestSettingsAsPeopleWriteThem(t *testing.T) {
 	c, warnings, err := settings(t, []string{"--join", "a:1, b:1,", "--max-ttl", "1d"}, []string{"COORDD_SNAPSHOT_INTERVAL=5min"},
-		"\ufeff{\"name\": \"x\", // the old one\r\n\"name\": \"y\",\r\n}\r\n")
-	if err != nil || c.Name != "y" || !cmp.Equal(c.Join, []string{"a:1", "b:1"}) || c.MaxTTL != 24*time.Hour || c.SnapshotInterval != 5*time.Minute {
+		"\ufeff{// \"name\": \"x\",\r\n\"name\": \"y\",\r\n}\r\n")
+	if err != nil || len(warnings) > 0 || c.Name != "y" || !cmp.Equal(c.Join, []string{"a:1", "b:1"}) || c.MaxTTL != 24*time.Hour || c.SnapshotInterval != 5*time.Minute {
 		t.Errorf("%+v, %v", c, err)
 	}
-	if len(warnings) != 1 || !strings.Contains(warnings[0], `line 2: duplicate key "name", also on line 1`) {
-		t.Errorf("the warnings are %q", warnings)
+}
+
+func TestMisspelledSecuritySettings(t *testing.T) {
+	for _, c := range []struct{ variable, file, meant string }{
+		{"COORDD_CREDENTIAL_FILE=f", "", "COORDD_CREDENTIALS_FILE"},
+		{"COORDD_CREDENTIALFILE=f", "", "COORDD_CREDENTIALS_FILE"},
+		{"COORD_CREDENTIALS_FILE=f", "", "COORDD_CREDENTIALS_FILE"},
+		{"coordd_credentials_file=f", "", "COORDD_CREDENTIALS_FILE"},
+		{"COORDD_CLEINT_CERT_AUHT=true", "", "COORDD_CLIENT_CERT_AUTH"},
+		{"COORDD_CLIENT_CERTS_AUTH=true", `{"client-cert-auth": false}`, "COORDD_CLIENT_CERT_AUTH"},
+		{"COORDD_METRIC_AUTH=true", "", "COORDD_METRICS_AUTH"},
+		{"COORDD_CONF=f", "", "COORDD_CONFIG"},
+
+		{"COORDD_CREDENTIAL_FILE=f", `{"credentials-file": "f"}`, ""},
+		{"COORDD_CREDENTIAL_FILE=", "", ""},
+		{"COORDD_CREDENTIALS_DIR=d", "", ""},
+		{"COORDD_LOG_LEVL=debug", "", ""},
+		{"COORDD_METRICS_PORT=tcp://10.0.0.1:7602", "", ""}, // from a Kubernetes Service
+		{"COORDD_AUDIT_PORT=tcp://10.0.0.1:80", "", ""},
+		{"COORD_CERT=c", "", ""},
+		{"COORD_KEY=k", "", ""},
+		{"COORD_TOKEN_FILE=t", "", ""},
+		{"COLORD_CONFIG=c", "", ""},
+	} {
+		_, _, err := settings(t, nil, []string{c.variable}, c.file)
+		if (err != nil) != (c.meant != "") || err != nil && !strings.Contains(err.Error(), "rename the variable to "+c.meant+",") {
+			t.Errorf("%s with the file %q: got %v, want it to suggest %q", c.variable, c.file, err, c.meant)
+		}
+	}
+}
+
+func TestSecondFileDoesNotReplaceTheFirst(t *testing.T) {
+	for _, flag := range []string{"--config", "--credentials-file"} {
+		for second, valid := range map[string]bool{"a.json": true, "b.json": false, "": false} {
+			flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+			new(Config).AddFlags(flags)
+			if err := flags.Parse([]string{flag, "a.json", flag, second}); (err == nil) != valid {
+				t.Errorf("%s a.json %[1]s %q: %v", flag, second, err)
+			}
+		}
 	}
 }

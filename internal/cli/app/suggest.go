@@ -3,6 +3,8 @@ package app
 import (
 	"slices"
 	"strings"
+
+	"coordd.dev/internal/input"
 )
 
 // didYouMean formats a "did you mean" hint, prepending prefix to each word.
@@ -27,7 +29,7 @@ func Nearest(name string, names []string) []string {
 	}
 	var all []candidate
 	for _, other := range names {
-		distance := editDistance([]rune(name), []rune(other))
+		distance := input.EditDistance(name, other)
 		if strings.HasPrefix(other, name) {
 			distance = 1
 		}
@@ -43,30 +45,4 @@ func Nearest(name string, names []string) []string {
 		}
 	}
 	return out
-}
-
-// editDistance returns how many characters must be inserted, deleted, replaced or swapped with their
-// neighbour to turn a into b.
-func editDistance(a, b []rune) int {
-	var previous []int // the row for a without its last two characters
-	last := make([]int, len(b)+1)
-	for j := range last {
-		last[j] = j
-	}
-	for i := range a {
-		row := make([]int, len(b)+1) // distance from a[:i+1] to each b[:j]
-		row[0] = i + 1
-		for j := range b {
-			replace := last[j]
-			if a[i] != b[j] {
-				replace++
-			}
-			row[j+1] = min(replace, last[j+1]+1, row[j]+1)
-			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
-				row[j+1] = min(row[j+1], previous[j-1]+1)
-			}
-		}
-		previous, last = last, row
-	}
-	return last[len(b)]
 }

@@ -18,9 +18,4 @@ func TestNearest(t *testing.T) {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
 	}
-	for pair, want := range map[[2]string]int{{"", "abc"}: 3, {"abc", ""}: 3, {"kitten", "sitting"}: 3, {"ab", "ba"}: 1, {"ß", "ss"}: 2} {
-		if got := editDistance([]rune(pair[0]), []rune(pair[1])); got != want {
-			t.Errorf("%q: %d, want %d", pair, got, want)
-		}
-	}
 }

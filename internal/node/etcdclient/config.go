@@ -3,13 +3,12 @@ package etcdclient
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"strings"
-
-	"go.etcd.io/etcd/client/pkg/v3/transport"
 
 	"coordd.dev/internal/input"
 )
@@ -54,12 +53,43 @@ func (c *Config) usesTLS() bool {
 	return c.CertFile != "" || c.TrustedCAFile != ""
 }
 
+// readTLS returns a configuration that reads the certificate again for each handshake. It does not use etcd's
+// transport.TLSInfo, which reads files of any size.
 func (c *Config) readTLS() (*tls.Config, error) {
-	conf, err := transport.TLSInfo{CertFile: c.CertFile, KeyFile: c.KeyFile, TrustedCAFile: c.TrustedCAFile}.ClientConfig()
-	if err != nil {
-		return nil, fmt.Errorf("read --etcd-cert-file, --etcd-key-file and --etcd-trusted-ca-file: %w", err)
+	conf := &tls.Config{MinVersion: tls.VersionTLS12}
+	if c.TrustedCAFile != "" {
+		cas, err := input.ReadFile(c.TrustedCAFile)
+		if err != nil {
+			return nil, fmt.Errorf("read --etcd-trusted-ca-file: %w", err)
+		}
+		if conf.RootCAs = x509.NewCertPool(); !conf.RootCAs.AppendCertsFromPEM(cas) {
+			return nil, fmt.Errorf("read --etcd-trusted-ca-file: %s contains no PEM certificate", c.TrustedCAFile)
+		}
+	}
+	if c.CertFile == "" {
+		return conf, nil
+	}
+	conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.readCertificate() }
+	if _, err := c.readCertificate(); err != nil {
+		return nil, err
 	}
 	return conf, nil
+}
+
+func (c *Config) readCertificate() (*tls.Certificate, error) {
+	cert, err := input.ReadFile(c.CertFile)
+	if err != nil {
+		return nil, fmt.Errorf("read --etcd-cert-file: %w", err)
+	}
+	key, err := input.ReadFile(c.KeyFile)
+	if err != nil {
+		return nil, fmt.Errorf("read --etcd-key-file: %w", err)
+	}
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return nil, fmt.Errorf("read --etcd-cert-file and --etcd-key-file: %w", err)
+	}
+	return &pair, nil
 }
 
 func readPassword(file string) (string, error) {

@@ -41,6 +41,8 @@ func TestDenyRulesDenyWhatWasMeant(t *testing.T) {
 		{"apps / prod/ *", "apps/prod/db", "apps/test"},
 		{"\ufeffmy\u00a0pr\u200bod\u00a0", "my prod", "myprod"},
 		{"prod/", "prod/|prod/db", "prod2"},
+		{"a[,]b[$]", "a,b$", "a|b"},
+		{"lock[/]prod/*", "lock/prod/db", "prod/db"},
 	} {
 		for _, kind := range []string{"lock", "*"} {
 			r := newRights(t, allowAll+","+denyRule(kind, c.name))
@@ -77,15 +79,10 @@ func TestDoubtfulRulesAreReported(t *testing.T) {
 		`{"kind":"lock","name":"db/* ","verbs":["read"]}`:            `if you mean "db/*"`,
 		`{"kind":"cluster","name":"*","verbs":["read"],"deny":true}`: "add the verb admin",
 
-		denyRule("lock", "apps/prod "):     `also denies "apps/prod"`,
-		denyRule("lock", "apps/.*/prod"):   "regular expression",
-		denyRule("lock", "apps/a,apps/b"):  "a list",
-		denyRule("lock", "lock/apps/prod"): "if you meant it as the object kind",
-		denyRule("lock", "Apps/prod"):      "denies nothing",
-		denyRule("lock", "/apps/*/prod"):   "denies nothing",
-		denyRule("session", "42"):          "matches no session",
-		denyRule("lock", "apps/*/{a,b}"):   "",
-		denyRule("lock", "cron/apps/x"):    "",
+		denyRule("lock", "apps/prod "):   `also denies "apps/prod"`,
+		denyRule("lock", "secrets/*"):    "denies nothing",
+		denyRule("lock", "apps/*/{a,b}"): "",
+		denyRule("lock", "cron/apps/x"):  "",
 	} {
 		var log bytes.Buffer
 		write(t, path, `{"principals":[{"name":"p","certificates":["p"],"rules":[{"kind":"*","name":"apps/*","verbs":["admin"]},`+"\n"+rule+`]}]}`)

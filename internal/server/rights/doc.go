@@ -21,7 +21,8 @@
 //     grants the verb for the entire prefix. If another rule withholds the verb for any name under the
 //     prefix, the call is rejected.
 //  5. A credentials file is loaded completely or not at all. While it is invalid or missing, the
-//     previous rules stay in effect.
+//     previous rules stay in effect. A rule that may have been misread in a way that grants access
+//     makes the file invalid (mistakes.go).
 //  6. Neither the package nor the file stores tokens, only their SHA-256 hashes. For a JWT, the
 //     package keeps the header, the claims and the hash of the signature.
 //  7. A cron job called team/backup uses a lock and a map that are both called cron/team/backup. A

@@ -102,9 +102,6 @@ func parse(data []byte, dir string) (*policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(doc.Doubts) > 0 { // reject ambiguous input, because permissions must not depend on a guess
-		return nil, doc.Doubts[0]
-	}
 	var in fileJSON
 	if err := doc.Decode(&in); err != nil {
 		return nil, err
@@ -286,11 +283,11 @@ func (p *parser) rules(at place, in []ruleJSON) []rule {
 		if meant := intended(r.kind, name); r.deny && (meant != name || hasWildcards(name)) {
 			r.pattern = newPattern(meant)
 		}
-		doubt := r.doubt(name)
-		if doubt == "" && !r.hasEffect(out) {
-			doubt = fmt.Sprintf("%q denies nothing because it overlaps no allow rule; check its kind, verbs, capitalization and slashes", name)
+		if mistake := r.mistake(name, out); mistake != "" {
+			p.errorf(at.item("rules", i), "%s", mistake)
+		} else {
+			p.warn(at.item("rules", i), r.doubt(name, out))
 		}
-		p.warn(at.item("rules", i), doubt)
 	}
 	return out
 }

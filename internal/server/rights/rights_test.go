@@ -329,7 +329,7 @@ func BenchmarkAuthorize(b *testing.B) {
 
 func TestReadable(t *testing.T) {
 	r := newRights(t, `{"kind":"lock","name":"team/a/*","verbs":["read"]}, {"kind":"*","name":"team/*","verbs":["admin"]},
-		{"kind":"map","name":"team/","verbs":["read"]}, {"kind":"lock","name":"db","verbs":["read"]}, {"kind":"lock","name":"blind/*","verbs":["acquire"]},
+		{"kind":"map","name":"team/","verbs":["admin"]}, {"kind":"lock","name":"db","verbs":["read"]}, {"kind":"lock","name":"blind/*","verbs":["acquire"]},
 		{"kind":"map","name":"keys/*","verbs":["read"]}, {"kind":"map","name":"keys/root","verbs":["read"],"deny":true},
 		{"kind":"map","name":"keys/public/*","verbs":["read"]}, {"kind":"session","name":"*","verbs":["read"]}`)
 	for most, want := range map[int]string{10: "[lock/db map/keys/public/* */team/*]", 1: "[lock/db]"} {

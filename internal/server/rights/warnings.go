@@ -2,12 +2,12 @@ package rights
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 )
 
-// This file finds rules that are valid, but probably do not say what their author meant.
+// This file finds rules that are valid, but probably do not say what their author meant. If the difference could
+// grant access, the rule is an error instead: see mistakes.go.
 
 // Warnings returns a line for each suspicious entry in the current file, with its location and a suggested fix.
 // It also reads each jwks_file, and reports the unusable signing keys. A node logs the same problems.
@@ -28,34 +28,25 @@ func (p *parser) warn(at place, doubt string) {
 	}
 }
 
-var (
-	// otherSyntax matches characters that suggest a regular expression, a variable, a list or a quoted string.
-	otherSyntax = regexp.MustCompile(`[$^|\\,"']|(^|/)\.[*+]|\*\+|%$|<\w+>|/\.\.\.$`)
-
-	sessionName = regexp.MustCompile(`^[0-9a-f]{16}$|^[0-9a-f]*\*`)
-)
-
-// doubt returns a warning if the rule looks like a mistake, and "" otherwise. It does not consider other rules.
-// The argument is the rule's name as written in the file.
-func (r *rule) doubt(name string) string {
-	meant := intended(r.kind, name)
-	switch {
+// doubt returns a warning if the rule looks like a harmless mistake, and "" otherwise. name is the rule's name as
+// written in the file, and all lists the principal's rules.
+func (r *rule) doubt(name string, all []rule) string {
+	switch meant := intended(r.kind, name); {
 	case !r.deny && meant != name:
 		return fmt.Sprintf("the rule applies to %+q exactly as it is written; if you mean %q, write that instead", name, meant)
 	case r.kind == Session && !sessionName.MatchString(meant):
-		return fmt.Sprintf("%q matches no session; write * or an id of 16 hexadecimal digits", name)
+		return noSession(name)
 	case !r.deny && hasWildcards(name):
 		return fmt.Sprintf("%q is taken literally, because allow rules support only a trailing star as a wildcard; write a rule for each name or prefix", name)
 	case !r.deny:
 		return ""
-	case r.kind == Cluster && !r.verbs.has(Admin), r.kind == Session && r.verbs == 1<<Acquire:
-		return fmt.Sprintf("the rule does not deny changes to a %s; add the verb admin", r.kind)
-	case otherSyntax.MatchString(wildcards.ReplaceAllString(meant, "*")):
-		return fmt.Sprintf("%q is not read as a regular expression, a variable or a list; use *, ?, [a-z] or {a,b}", name)
-	case r.kind != AnyKind && strings.HasPrefix(meant, r.kind.String()+"/"):
-		return fmt.Sprintf("%q denies only names that begin with %s/; remove that prefix if you meant it as the object kind", name, r.kind)
+	case r.kind == Cluster && !r.verbs.has(Admin):
+		return "the rule does not deny changes to a cluster; add the verb admin"
 	case meant != name:
 		return fmt.Sprintf("%+q also denies %q; use the latter spelling instead", name, meant)
+	case !r.takesFromAny(all):
+		// This is not an error, because removing an allow rule must not make the file invalid.
+		return fmt.Sprintf("%q denies nothing because it overlaps no allow rule; check its kind, verbs and name", name)
 	}
 	return ""
 }
@@ -74,10 +65,10 @@ func (r *rule) takesFrom(allow *rule) bool {
 	return overlaps(r.name) || overlaps(strings.TrimPrefix(r.name, cronPrefix))
 }
 
-// hasEffect reports whether a rule allows something, or denies something that one of the others allows.
-func (r *rule) hasEffect(others []rule) bool {
-	for i := range others {
-		if !r.deny || r.takesFrom(&others[i]) {
+// takesFromAny reports whether a deny rule might deny something that one of the rules allows.
+func (r *rule) takesFromAny(all []rule) bool {
+	for i := range all {
+		if r.takesFrom(&all[i]) {
 			return true
 		}
 	}
