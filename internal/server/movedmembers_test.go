@@ -39,6 +39,26 @@ func TestMemberMoves(t *testing.T) {
 	})
 }
 
+// Raft does not allow two members to share an address, so a swap takes an intermediate step.
+func TestMembersSwapAddresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startManagedCluster(t)
+		engine := c.nodes[c.leader()].engine
+		for _, id := range []string{"a", "b"} {
+			if err := engine.SetMember(t.Context(), raftstore.Member{ID: id, Address: id + ":7601"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for id, at := range map[string]string{"a": "b:7601", "b": "a:7601"} {
+			c.setPeer(membership.Peer{NodeID: id, ClusterID: "c1", Address: at, Member: true})
+			c.mu.Lock()
+			c.reportedAddresses[id] = at
+			c.mu.Unlock()
+		}
+		c.waitForMembers("n1 n2 n3 a@b:7601? b@a:7601?")
+	})
+}
+
 // A node that lost its data takes the place of its former self, but only while a majority of the
 // others answers.
 func TestMemberIsReplaced(t *testing.T) {

@@ -39,8 +39,11 @@ type Config struct {
 	NodeID    string
 	ClusterID string
 	Ask       func(ctx context.Context, address string) (Peer, error) // queries the node at a peer address
-	Heard     func(nodeID string) string                              // returns a member's last advertised peer address, or ""
 	Logger    *slog.Logger
+
+	// Heard returns a member's last advertised peer address, or "". If the member has left its listed address for an
+	// unknown one, Heard returns the listed address followed by raftstore.MovedMark.
+	Heard func(nodeID string) string
 
 	SetupAllowance func() time.Duration // the time to add to the timeout of Ask
 
@@ -110,6 +113,9 @@ func (r *Reconciler) Run(ctx context.Context) {
 
 // reconcile takes the next step for each member. It reports whether nothing is left to do.
 func (t *leaderTerm) reconcile(ctx context.Context) (settled bool) {
+	if !t.markMissing(ctx) {
+		return false
+	}
 	members := t.cfg.Log.Engine().Members()
 	applied := t.cfg.Replica.Index()
 	t.checkTokens()
@@ -151,7 +157,7 @@ func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, me
 		// never had another member.
 		return nil
 	case m.ID == t.cfg.NodeID:
-		return t.updateAddress(ctx, m, members)
+		return t.updateAddress(ctx, m)
 	case t.responds(replies, m.ID):
 		if m.Voter || t.applied == 0 || v.peer.Applied < t.applied {
 			return nil
@@ -167,23 +173,7 @@ func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, me
 	case v.err == nil && v.peer.ClusterID == t.cfg.ClusterID && v.peer.replaces(m):
 		return t.replace(ctx, m, members, replies)
 	}
-	return t.updateAddress(ctx, m, members)
-}
-
-// updateAddress changes the address of a member that has moved. It first verifies that the node at
-// the new address is that member.
-func (t *leaderTerm) updateAddress(ctx context.Context, m raftstore.Member, members []raftstore.Member) error {
-	at := t.cfg.Heard(m.ID)
-	if at == "" || at == m.Address || isTaken(members, at) {
-		return nil
-	}
-	p, err := t.cfg.Ask(ctx, at)
-	if err != nil || p.NodeID != m.ID || p.ClusterID != t.cfg.ClusterID {
-		return nil // the next check retries
-	}
-	t.cfg.Logger.Info("member has moved", "node", m.ID, "from", m.Address, "to", at)
-	m.Address = at
-	return t.cfg.Log.Engine().SetMember(ctx, m)
+	return t.updateAddress(ctx, m)
 }
 
 // isTaken reports whether a member has the address.
