@@ -31,13 +31,21 @@ func NewTransport(stream raft.StreamLayer, logger *slog.Logger) *raft.NetworkTra
 
 func newTransport(stream *trackedStream, timeout time.Duration, logger *slog.Logger) *raft.NetworkTransport {
 	stream.conns = make(map[net.Conn]struct{})
+	provider, _ := stream.StreamLayer.(raft.ServerAddressProvider)
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		ServerAddressProvider:   provider,
 		Stream:                  stream,
 		Logger:                  newHCLog(logger),
 		MaxPool:                 poolSize,
 		Timeout:                 timeout,
 		MsgpackUseNewTimeFormat: true,
 	})
+}
+
+// EncodePeer implements [raft.Transport]. It bypasses the stream's raft.ServerAddressProvider, whose results are
+// meaningful only to that stream. Other nodes expect an address in the messages that they receive.
+func (*checkedTransport) EncodePeer(_ raft.ServerID, address raft.ServerAddress) []byte {
+	return []byte(address)
 }
 
 // A trackedStream closes all its connections when it is closed. raft itself closes only the pooled

@@ -28,8 +28,8 @@
 //     the node's name or address. If the directory is wiped, the node gets a new id. This prevents the
 //     node from voting under its former identity after losing its log.
 //
-//  3. A raft connection targets a specific node, not just an address. The dialing node looks up the
-//     target's id in the raft configuration and sends it in the handshake. If the accepting node has a
+//  3. A raft connection targets a specific node, not just an address. Raft dials and pools connections
+//     by node id, and the dialing node sends that id in the handshake. If the accepting node has a
 //     different id, it rejects the connection. etcd performs its own check, using the cluster id and
 //     member id in each request. The member id is derived from the node id (see internal/node/etcd).
 //
@@ -46,7 +46,7 @@
 //  7. With TLS (MuxConfig.TLS), nodes authenticate with certificates. The dialing node's certificate
 //     must be signed by the peer CA, allow both client and server authentication, and be valid for the
 //     node's advertised host. The accepting node's certificate must be valid for the host that was
-//     dialed.
+//     dialed. If the target is a member that has moved, it must also be valid for the listed host.
 //
 //     A valid certificate is enough to open an info connection, but all other connections also require
 //     membership. The accepting node looks up the dialing node in its member list and checks the
@@ -67,7 +67,7 @@
 //
 // Without TLS, ids and addresses are not verified. Any host on the network can then make a new node
 // adopt the id of a nonexistent cluster. It can also make a node shut down by falsely reporting that
-// the node has lost log entries.
+// the node has lost log entries, or by posing as a copy of a node that has moved.
 //
 // # Old copies of a data directory
 //
@@ -112,6 +112,30 @@
 // If a member reports that a node's data is an old copy, the node exits. It leaves the data in place,
 // because the report might be false: the only evidence comes from other nodes, and without TLS any
 // host can impersonate a node. In contrast, corrupt data is moved aside (see Identity.ResetDamaged).
+//
+// # Members that move
+//
+// A member's listed address is the one in the configuration, which only a leader can change. If most
+// members move, they must therefore elect a leader first. A raft node searches for the members before it
+// starts raft, and then every second while it has no leader. It asks who is running at the listed
+// addresses, the addresses in --join, and those that members have reported. A node that claims a member's
+// id must then pass a handshake for that id, so invariants 3, 4, 7 and 8 apply. The new address is kept
+// in memory as a route, which connections to the member follow until the leader has updated the
+// configuration.
+//
+// A copy of a data directory looks like a member that has moved. These rules keep the two apart:
+//
+//   - A member that responds at its listed address gets no route. Neither does one that responds at two
+//     different new addresses.
+//   - A node that is not at its listed address exits with ErrCopy if another process proves to have its
+//     id. A clone of a running cluster therefore does not start.
+//   - If most voters have moved, a member that was not found is no longer dialed, unless --join contains
+//     its listed address. The leader makes this permanent with raftstore.MovedMark, until the member
+//     reports an address. A clone that started while the original was down therefore cannot reach the
+//     original later.
+//
+// If only some of the original nodes are running, the copies of the others are indistinguishable from
+// members that have moved, and take their place.
 //
 // # Formation
 //

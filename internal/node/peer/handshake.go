@@ -40,6 +40,9 @@ func (m *Mux) newRequest(p purpose, target string) handshakeRequest {
 // connect opens a connection and performs the handshake. The returned connection has no deadline.
 func (m *Mux) connect(ctx context.Context, req handshakeRequest, address string) (_ net.Conn, err error) {
 	req.Node, req.Address = m.cfg.Identity.NodeID(), m.cfg.Address
+	if address, err = m.followRoute(&req, address); err != nil {
+		return nil, err
+	}
 	defer func(began time.Time) { m.observeSetup(ctx, address, began, err) }(time.Now())
 	conn, err := m.cfg.Dial(ctx, address)
 	if err != nil {
@@ -49,7 +52,7 @@ func (m *Mux) connect(ctx context.Context, req handshakeRequest, address string)
 	// afterwards.
 	plain := conn
 	stop := context.AfterFunc(ctx, func() { _ = plain.Close() })
-	conn, err = m.dialTLS(ctx, conn, address)
+	conn, err = m.dialTLS(ctx, conn, address, req.listed)
 	if err == nil {
 		err = m.handshake(conn, req, address)
 	}

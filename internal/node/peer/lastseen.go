@@ -19,8 +19,8 @@ const (
 	lastSeenInterval = 10 * time.Second
 	lastSeenTimeout  = 2 * time.Second
 
-	// detectTimeout limits the check that runs before raft starts. A member whose host is unreachable delays
-	// startup by this long.
+	// detectTimeout limits each step of the check that runs before raft starts. A member whose host is
+	// unreachable delays startup by this long.
 	detectTimeout = time.Second
 )
 
@@ -77,7 +77,7 @@ func (id *Identity) SetLogIndex(index uint64) error {
 }
 
 // TrackLastSeen periodically fetches and stores the other members' applied indexes, until ctx is cancelled. It
-// returns ErrOldCopy if this node's data turns out to be an old copy. A failure to store an index is only logged,
+// returns Err if this node's data turns out to be a copy, old or not. A failure to store an index is only logged,
 // because the older index on disk is still valid, and a full disk should not stop a working node. Each round also
 // calls ContactLeader, so that the leader learns the address of a node that has lost contact with it.
 func (m *Mux) TrackLastSeen(ctx context.Context) error {
@@ -85,7 +85,7 @@ func (m *Mux) TrackLastSeen(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		members := m.cfg.Members()
-		applied := m.askAppliedIndexes(ctx, members, lastSeenTimeout)
+		applied := m.askAppliedIndexes(ctx, members)
 		if err := m.cfg.Identity.UpdateLastSeen(applied, members); err != nil {
 			m.cfg.Logger.Warn("cannot store the applied indexes of the other members; retrying", "err", err)
 		} else if err := m.storeContacts(members); err != nil {
@@ -104,25 +104,26 @@ func (m *Mux) TrackLastSeen(ctx context.Context) error {
 
 // DetectOldCopy asks the last known members whether they have recorded a higher index for this node than its
 // log contains. If so, it returns ErrOldCopy. Call it before raft starts, because raft may vote immediately,
-// even for a candidate that does not know this node.
+// even for a candidate that does not know this node. DetectOldCopy also finds members that have moved, and
+// returns ErrCopy if this node has moved but is still running elsewhere.
 func (m *Mux) DetectOldCopy(ctx context.Context) error {
-	m.askAppliedIndexes(ctx, m.cfg.Identity.knownMembers(), detectTimeout) // each handshake compares the indexes
+	m.search(ctx, m.cfg.Identity.knownMembers(), detectTimeout)
 	return m.Err()
 }
 
 // askAppliedIndexes returns the applied index of each member that responds in time, keyed by node id.
-func (m *Mux) askAppliedIndexes(ctx context.Context, members []raftstore.Member, timeout time.Duration) map[string]uint64 {
-	ctx, cancel := m.withTimeout(ctx, timeout)
+func (m *Mux) askAppliedIndexes(ctx context.Context, members []raftstore.Member) map[string]uint64 {
+	ctx, cancel := m.withTimeout(ctx, lastSeenTimeout)
 	defer cancel()
 	applied := make(map[string]uint64, len(members))
 	m.askAll(ctx, members, func(info NodeInfo) { applied[info.NodeID] = info.Applied })
 	return applied
 }
 
-// Failed returns a channel that is closed when this node's data turns out to be an old copy. The node must then exit.
+// Failed returns a channel that is closed when this node's data turns out to be a copy. The node must then exit.
 func (m *Mux) Failed() <-chan struct{} { return m.failed }
 
-// Err returns an error that wraps ErrOldCopy after the Failed channel is closed, and nil before then.
+// Err returns an error that wraps ErrOldCopy or ErrCopy after the Failed channel is closed, and nil before then.
 func (m *Mux) Err() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

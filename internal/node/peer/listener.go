@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"coordd.dev/raftstore"
 )
 
 // etcdAcceptTimeout is how long a connection waits for this node's etcd member to start. It is short because
@@ -121,19 +124,21 @@ var _ raft.StreamLayer = (*RaftLayer)(nil)
 // Raft returns the layer for raft's connections.
 func (m *Mux) Raft() *RaftLayer { return m.raft }
 
-// Dial connects to the node that raft's configuration lists at the address. It fails if a different node
-// responds (invariant 3).
-func (l *RaftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	nodeID := ""
-	for _, m := range l.mux.cfg.Members() {
-		if m.Address == string(address) {
-			nodeID = m.ID
-			break
-		}
+// ServerAddr implements raft.ServerAddressProvider. It makes raft dial members and pool their connections by node id.
+// If two members swapped addresses, raft would otherwise count the response of one as that of the other.
+func (*RaftLayer) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+	return raft.ServerAddress(id), nil
+}
+
+// Dial connects to the member with the given node id or listed address. It fails if a different node responds
+// (invariant 3).
+func (l *RaftLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	members := l.mux.cfg.Members()
+	i := slices.IndexFunc(members, func(m raftstore.Member) bool { return m.ID == string(to) || m.Address == string(to) })
+	if i < 0 {
+		return nil, fmt.Errorf("dial peer %s: %w", to, ErrNotMember)
 	}
-	if nodeID == "" {
-		return nil, fmt.Errorf("dial peer %s: %w", address, ErrNotMember)
-	}
+	nodeID, address := members[i].ID, members[i].Address
 	if l.open.Err() != nil {
 		return nil, fmt.Errorf("dial peer %s: %w", address, net.ErrClosed)
 	}
@@ -143,5 +148,5 @@ func (l *RaftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net
 	// Raft waits for pending dials when it shuts down, so Close must cancel them.
 	ctx, cancel := context.WithTimeout(l.open, timeout+l.mux.SetupAllowance())
 	defer cancel()
-	return l.mux.dial(ctx, purposeRaft, string(address), nodeID)
+	return l.mux.dial(ctx, purposeRaft, address, nodeID)
 }

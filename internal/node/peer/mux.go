@@ -104,6 +104,8 @@ type Mux struct {
 	removed         atomic.Bool   // see Removed
 	claims          chan Claim    // see Claims
 
+	moveAdvice atomic.Pointer[string] // see MoveAdvice
+
 	mu                sync.Mutex
 	closed            bool
 	etcd              *connListener
@@ -113,6 +115,7 @@ type Mux struct {
 	acceptedAt        time.Time                  // when the last connection was accepted, even if it was then dropped
 	rejectionLogged   map[responseCode]time.Time // when each kind of rejection was last logged
 	reportedAddresses map[string]string          // the address that each node last reported, by node id
+	routes            map[string]route           // for members that are not at their listed address, by node id
 	contacts          map[string]reportedContact // members that have responded, by node id
 	setupTimes        map[string]setupTime       // by address
 	measuring         map[string]bool            // addresses for which measureSetup is running
@@ -276,8 +279,9 @@ func (m *Mux) route(conn net.Conn, cert *peerCert) (_ net.Conn, _ *connListener,
 	}
 }
 
-// ReportedAddress returns the peer address that a member last reported for itself. It is empty if
-// the member has not connected since this node started.
+// ReportedAddress returns the peer address that a member last reported for itself. It is empty if the two nodes have
+// not connected since this node started. For a member that is presumed to have moved to an unknown address, it is the
+// listed address followed by raftstore.MovedMark.
 func (m *Mux) ReportedAddress(nodeID string) string {
 	if nodeID == m.cfg.Identity.NodeID() {
 		return m.cfg.Address
@@ -298,4 +302,7 @@ func (m *Mux) storeReportedAddress(req handshakeRequest, cert *peerCert) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.reportedAddresses[req.Node] = req.Address
+	if m.routes[req.Node].to != req.Address {
+		delete(m.routes, req.Node) // it is out of date
+	}
 }

@@ -74,8 +74,9 @@ func validForServers(chains [][]*x509.Certificate) bool {
 	return slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool { return !slices.ContainsFunc(chain, clientOnly) })
 }
 
-// dialTLS performs the TLS handshake on an outbound connection.
-func (m *Mux) dialTLS(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
+// dialTLS performs the TLS handshake on an outbound connection. The certificate must be valid for address, and also for
+// listed unless that is empty.
+func (m *Mux) dialTLS(ctx context.Context, conn net.Conn, address, listed string) (net.Conn, error) {
 	if m.cfg.TLS == nil {
 		return conn, nil
 	}
@@ -89,6 +90,8 @@ func (m *Mux) dialTLS(ctx context.Context, conn net.Conn, address string) (net.C
 		return conn, fmt.Errorf("the remote end closed the connection: it does not use TLS, has too many connections, or is %w", ErrNotPeer)
 	case err != nil:
 		return conn, err
+	case listed != "" && secured.ConnectionState().PeerCertificates[0].VerifyHostname(hostOf(listed)) != nil:
+		return conn, errPreviousHost
 	}
 	return secured, nil
 }

@@ -48,6 +48,10 @@ type handshakeRequest struct {
 	// InitialVersion is set by a forming node, in requests without a Target. On the wire, it takes the place
 	// of LastSeen, which all releases ignore in such requests.
 	InitialVersion uint64
+
+	// listed is the target's address in the configuration, if the request may go to another address. With TLS,
+	// the target's certificate must be valid for both. It is not sent.
+	listed string
 }
 
 // A handshakeResponse is the accepting node's response to a handshakeRequest.
@@ -94,6 +98,9 @@ var (
 	// ErrOldCopy means that this node's data directory is an old copy, which is missing entries that the node
 	// previously had.
 	ErrOldCopy = errors.New("an old copy")
+
+	// ErrCopy means that this node is not at its listed address, and that another process has its node id.
+	ErrCopy = errors.New("a copy")
 
 	// ErrNotPeer means that the server at the address does not speak this protocol.
 	ErrNotPeer = errors.New("not a coordd peer port")
