@@ -110,6 +110,8 @@ type Server struct {
 	handover   handover
 	news       leaderNews
 
+	reconnection reconnection
+
 	mu      sync.Mutex
 	stopped bool
 	failure error // the error that made the server stop itself
