@@ -69,7 +69,7 @@ func (p *pool) awaitUse(ctx context.Context) {
 }
 
 // isPostponed reports whether the next probe or redial of t must wait for t's random delay (see turn). The delay
-// spreads the fleet's handshakes with a restarted node evenly over time.
+// spreads the fleet's handshakes with a restarted node evenly over time. That node's /readyz waits for them.
 func (p *pool) isPostponed(t *target) bool {
 	l := t.link
 	dropped := l.closed && l.isOverdue() // the network dropped l silently, and perhaps the other links too
@@ -79,10 +79,7 @@ func (p *pool) isPostponed(t *target) bool {
 	if t.unsure && p.route.link == l && p.leads(t) && l.isConnected() && t.rejected.Sub(p.route.created) < electionWait {
 		return false // a follower announced the new leader just before that leader was ready to serve
 	}
-	served := slices.ContainsFunc(p.targets, func(o *target) bool {
-		return o.link.awaiting && p.reachesLeader(o) || p.route.uses(o) && p.canServe(o)
-	})
-	delaysDials := func(o *target) bool { return !p.elapsed(o.redialled, p.dialGap(o, served)) }
+	delaysDials := func(o *target) bool { return !p.elapsed(o.redialled, p.dialGap(o)) }
 	if !l.isConnected() && slices.ContainsFunc(p.targets, delaysDials) {
 		return true
 	}
@@ -93,17 +90,16 @@ func (p *pool) isPostponed(t *target) bool {
 	if p.strained.Sub(t.failing) < 3*p.spread { // restart the delay after an overdue renewal, but not indefinitely
 		start = later(start, p.strained)
 	}
+	served := slices.ContainsFunc(p.targets, func(o *target) bool {
+		return o.link.awaiting && p.reachesLeader(o) || p.route.uses(o) && p.canServe(o)
+	})
 	return served && !p.elapsed(start, p.turn(t))
 }
 
-// dialGap returns how long the client must wait after dialling t before it dials another node. In a rolling
-// restart, the gap makes the nodes handle the fleet's handshakes one node at a time. If no node is serving, the gap
-// is at most a second, because t might be the only faulty node.
-func (p *pool) dialGap(t *target, served bool) time.Duration {
-	switch l := t.link; {
-	case served && (l.isConnected() || !l.asked.IsZero()):
-		return 2 * p.spread
-	case !p.inOutage():
+// dialGap returns how long the client must wait after dialling t before it dials another node. In an outage, the gap
+// saves handshakes if t can serve. It is at most a second, because t might be the only faulty node.
+func (p *pool) dialGap(t *target) time.Duration {
+	if !p.inOutage() {
 		return 0
 	}
 	return t.jittered(min(t.redialled.Sub(p.outageSince)/2, p.spread, maxRetryDelay))

@@ -91,7 +91,8 @@ func TestFleetReconnectsGradually(t *testing.T) {
 	})
 }
 
-func TestFleetReconnectsToOneNodeAtATime(t *testing.T) {
+// In a rolling restart, the connection to one node must not delay that to the next.
+func TestFleetReconnectsToEveryRestartedNode(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
 		time.Sleep(time.Second) // until all nodes know their cluster
 		var conns atomic.Int64
@@ -105,9 +106,7 @@ func TestFleetReconnectsToOneNodeAtATime(t *testing.T) {
 			}
 		}
 		time.Sleep(25 * time.Second)
-		wantEqual(t, "connections", conns.Load(), 1)
-		time.Sleep(40 * time.Second)
-		wantEqual(t, "connections later", conns.Load(), 2)
+		wantEqual(t, "connections", conns.Load(), 2)
 	})
 }
 
