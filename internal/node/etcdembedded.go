@@ -133,8 +133,10 @@ func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) 
 			return nil, err
 		}
 	}
-	switch {
-	case etcd.HasData(cfg.Dir):
+	switch hasData, err := etcd.HasData(cfg.Dir); {
+	case err != nil:
+		return nil, err
+	case hasData:
 		cfg.Members = []raftstore.Member{{ID: cfg.NodeID, Address: n.peerAddress}}
 	case n.identity.Phase() == peer.PhaseMember:
 		return nil, n.missingData("etcd")
@@ -219,7 +221,7 @@ func (n *Node) readEtcdHistory(ctx context.Context) clusterHistory {
 	ctx, cancel := context.WithTimeout(ctx, etcdHistoryTimeout)
 	defer cancel()
 	dir := n.identity.EtcdDir()
-	if !etcd.HasData(dir) {
+	if hasData, _ := etcd.HasData(dir); !hasData {
 		return clusterHistory{}
 	}
 	member, err := etcd.StartOffline(etcd.Config{

@@ -2,11 +2,14 @@ package hraft
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -25,16 +28,50 @@ var ErrDamaged = errors.New("data are damaged")
 // wrapDamage wraps a store's error in ErrDamaged, unless the error comes from the operating system.
 // A missing file, however, does count as corruption.
 func wrapDamage(err error) error {
-	var errno syscall.Errno
 	switch {
 	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, ErrDamaged), errors.Is(err, raftstore.ErrNewerFormat):
 		return err
-	case errors.Is(err, fs.ErrClosed), errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist):
-		return err
-	case strings.Contains(err.Error(), syscall.ENOSPC.Error()): // bbolt does not wrap the error if its file cannot grow
+	case errors.Is(err, fs.ErrClosed), isSystemError(err):
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrDamaged, err)
+}
+
+// isSystemError reports whether the operating system has failed an operation for a reason other than a missing file.
+// It also matches the text, because bbolt does not wrap all errors.
+func isSystemError(err error) bool {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return !errno.Is(fs.ErrNotExist)
+	}
+	const maxErrno = 150
+	for errno := syscall.Errno(1); err != nil && errno <= maxErrno; errno++ {
+		if strings.HasSuffix(err.Error(), ": "+errno.Error()) {
+			return !errno.Is(fs.ErrNotExist)
+		}
+	}
+	return false
+}
+
+// confirmDamage returns err, unless err is ErrDamaged and a file in dir cannot be read. It then returns the read error,
+// because the libraries report some read errors as corruption. For example, a failed read of a memory-mapped file
+// looks like a read past its end.
+func confirmDamage(dir string, err error) error {
+	if !errors.Is(err, ErrDamaged) {
+		return err
+	}
+	unreadable := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || !e.Type().IsRegular() {
+			return err
+		}
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		_, err = io.Copy(io.Discard, f)
+		return err
+	})
+	return cmp.Or(unreadable, err)
 }
 
 // crc32c returns the CRC-32C checksum, which all formats in this package and in raft-wal use.

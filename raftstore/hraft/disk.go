@@ -45,8 +45,8 @@ type Disk struct {
 // logger may be nil.
 //
 // OpenDisk fails immediately if another process has the directory open. It returns [ErrDamaged] if
-// data is missing or corrupt. If any data requires a newer version of coordd, OpenDisk leaves the
-// directory unchanged and returns an error wrapping [raftstore.ErrNewerFormat].
+// data is missing or corrupt, but not if a file is unreadable. If any data requires a newer version of
+// coordd, OpenDisk leaves the directory unchanged and returns an error wrapping [raftstore.ErrNewerFormat].
 func OpenDisk(dir string, logger *slog.Logger) (*Disk, error) {
 	return openDisk(dir, logger, func() int64 { return freeSpace(dir) })
 }
@@ -85,7 +85,7 @@ func openDisk(dir string, logger *slog.Logger, free func() int64) (_ *Disk, err 
 	snapshots := snapshotFileStore{files, snapDir, free}
 	d.SnapshotStore = snapshots
 	if err := d.openLog(dir, walDir, snapshots, logger); err != nil {
-		return nil, errors.Join(fmt.Errorf("open log: %w", err), d.Close())
+		return nil, errors.Join(fmt.Errorf("open log: %w", confirmDamage(dir, err)), d.Close())
 	}
 	return d, nil
 }
@@ -107,8 +107,11 @@ func (d *Disk) openLog(dir, walDir string, snapshots snapshotFileStore, logger *
 		return err
 	}
 	meta := filepath.Join(walDir, metadb.FileName)
-	_, missing := os.Stat(meta)
-	none := errors.Is(missing, fs.ErrNotExist)
+	_, err = os.Stat(meta)
+	if isSystemError(err) {
+		return err
+	}
+	none := err != nil
 	if d.endMark, err = openEndMark(filepath.Join(dir, "written"), none && snapshot.index == 0); err != nil {
 		return err
 	}

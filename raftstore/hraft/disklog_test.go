@@ -353,3 +353,30 @@ func TestDiskErrorIsNotDamage(t *testing.T) {
 		t.Errorf("open: %v, %v", d, err)
 	}
 }
+
+// A snapshot that cannot be read is not a lost one.
+func TestUnreadableSnapshotIsNotDamage(t *testing.T) {
+	l := logDir{t, t.TempDir()}
+	l.open(func(d *Disk, log raft.LogStore) {
+		l.store(log, 1, 10, 3)
+		l.snapshot(d, 8, 3)
+		if err := log.DeleteRange(1, 6); err != nil {
+			t.Fatal(err)
+		}
+	})
+	meta := l.file("snapshots/*/meta.json")
+	if err := errors.Join(os.Rename(meta, meta+".moved"), os.Mkdir(meta, dirMode)); err != nil { // causes EISDIR, even for root
+		t.Fatal(err)
+	}
+	if d, err := OpenDisk(l.path, nil); err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), meta) {
+		t.Errorf("open: %v, %v", d, err)
+	}
+	if err := os.Remove(meta); err != nil {
+		t.Fatal(err)
+	}
+	l.wantDamaged("the log begins at entry 7")
+	if err := os.Rename(meta+".moved", meta); err != nil {
+		t.Fatal(err)
+	}
+	l.wantOpen(7, 10)
+}

@@ -3,7 +3,6 @@
 package hraft
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -29,10 +27,11 @@ import (
 // and voteStore all write as soon as they open their data, but starting an older coordd by mistake
 // must leave the directory unchanged.
 //
-// It ignores anything that it cannot read. Corruption is reported later, when the data is loaded.
+// It also returns an error if a file is unreadable. Corruption is reported later, when the data is loaded.
 func checkFormats(dir string) error {
 	for _, check := range []func(dir string) error{checkEndMark, checkSnapshots, checkLog} {
-		if err := recoverDamage(func() error { return check(dir) }); errors.Is(err, raftstore.ErrNewerFormat) {
+		err := confirmDamage(dir, recoverDamage(func() error { return check(dir) }))
+		if errors.Is(err, raftstore.ErrNewerFormat) || isSystemError(err) {
 			return err
 		}
 	}
@@ -56,21 +55,12 @@ func checkEndMark(dir string) error {
 // newestSnapshotDir returns the directory and metadata of the snapshot that raft would start from.
 // path is empty if there is none.
 func newestSnapshotDir(dir string) (path string, newest raft.SnapshotMeta, err error) {
-	names, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", "meta.json"))
-	if err != nil {
+	dir = filepath.Join(dir, "snapshots")
+	metas, err := listSnapshots(dir)
+	if err != nil || len(metas) == 0 {
 		return "", newest, err
 	}
-	for _, name := range names {
-		var meta raft.SnapshotMeta
-		b, err := os.ReadFile(name)
-		if err != nil || json.Unmarshal(b, &meta) != nil || strings.HasSuffix(filepath.Dir(name), unfinishedSuffix) {
-			continue
-		}
-		if path == "" || cmp.Or(cmp.Compare(meta.Term, newest.Term), cmp.Compare(meta.Index, newest.Index), cmp.Compare(meta.ID, newest.ID)) > 0 {
-			newest, path = meta, filepath.Dir(name)
-		}
-	}
-	return path, newest, nil
+	return filepath.Join(dir, metas[0].ID), *metas[0], nil
 }
 
 // CheckSnapshot passes the latest snapshot in dir to the check callback and returns the callback's
@@ -114,10 +104,11 @@ func checkSnapshots(dir string) error {
 // their entries.
 func checkLog(dir string) error {
 	dir = filepath.Join(dir, "wal")
+	meta := filepath.Join(dir, metadb.FileName)
 	// If another process has the directory open, it holds the lock on this file. OpenDisk reports that error.
-	db, err := bbolt.Open(filepath.Join(dir, metadb.FileName), fileMode, &bbolt.Options{ReadOnly: true, Timeout: time.Millisecond})
+	db, err := bbolt.Open(meta, fileMode, &bbolt.Options{ReadOnly: true, Timeout: time.Millisecond})
 	if err != nil {
-		return err
+		return fmt.Errorf("open %s: %w", meta, err)
 	}
 	defer db.Close()
 	var log types.PersistentState

@@ -1,6 +1,8 @@
 package hraft
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -121,6 +124,36 @@ type snapshotFileStore struct {
 	raft.SnapshotStore
 	dir  string
 	free func() int64 // see freeSpace
+}
+
+// List implements [raft.SnapshotStore]. It replaces raft's method, which skips a snapshot that it cannot
+// read, so that an unreadable snapshot would look like a lost one.
+func (s snapshotFileStore) List() ([]*raft.SnapshotMeta, error) { return listSnapshots(s.dir) }
+
+// listSnapshots returns the metadata of the complete snapshots in dir, newest first. It skips a snapshot
+// whose metadata is missing or corrupt; diskLog.verify notices if the node needs it.
+func listSnapshots(dir string) ([]*raft.SnapshotMeta, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	var metas []*raft.SnapshotMeta
+	for _, e := range entries {
+		if !e.IsDir() || strings.HasSuffix(e.Name(), unfinishedSuffix) {
+			continue
+		}
+		b, err := os.ReadFile(filepath.Join(dir, e.Name(), "meta.json"))
+		if isSystemError(err) {
+			return nil, err
+		}
+		if meta := new(raft.SnapshotMeta); json.Unmarshal(b, meta) == nil && meta.ID == e.Name() {
+			metas = append(metas, meta)
+		}
+	}
+	slices.SortFunc(metas, func(a, b *raft.SnapshotMeta) int {
+		return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Index, a.Index), cmp.Compare(b.ID, a.ID))
+	})
+	return metas, nil
 }
 
 // snapshotReserve is the disk space that a snapshot leaves free, so that it does not cause a log write

@@ -13,7 +13,6 @@ import (
 
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/storage/datadir"
-	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
 
 	"coordd.dev/internal/certs"
@@ -117,7 +116,10 @@ func (c Config) validate() error {
 }
 
 // HasData reports whether a member has ever run in the directory.
-func HasData(dir string) bool { return wal.Exist(datadir.ToWALDir(dir)) }
+func HasData(dir string) (bool, error) {
+	logs, err := filesIn(datadir.ToWALDir(dir), ".wal")
+	return len(logs) > 0, err
+}
 
 // peerURL returns a member's URL in etcd's configuration.
 func (c Config) peerURL(m raftstore.Member) string {
@@ -138,7 +140,13 @@ func (c Config) embedConfig(logger *zap.Logger) (*embed.Config, error) {
 	e.Name, e.Dir = c.NodeID, c.Dir
 	e.InitialClusterToken = c.ClusterID
 	e.ForceNewCluster = c.newCluster
-	if c.Join {
+	hasData, err := HasData(c.Dir)
+	if err != nil {
+		return nil, err
+	}
+	// If etcd cannot list its log's directory, it assumes that there is no log. Unless the cluster is declared to exist,
+	// etcd then bootstraps a new one, and replaces the directory.
+	if c.Join = c.Join || hasData; c.Join {
 		e.ClusterState = embed.ClusterStateFlagExisting
 	}
 	var initial []string

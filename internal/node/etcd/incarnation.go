@@ -21,9 +21,9 @@ import (
 // To make its restarts visible, a member puts a random incarnation ID in the password of its advertised URL, which is
 // included in every Raft request that it sends. The URLs in the cluster's configuration are not affected.
 
-// advertisedURL returns the URL that identifies this incarnation of the member.
+// advertisedURL returns the URL that identifies this incarnation of the member. c.Join must be true for a restart.
 func (c Config) advertisedURL(self raftstore.Member) string {
-	if c.Join || HasData(c.Dir) { // to bootstrap a cluster, etcd requires the URL from the configuration
+	if c.Join { // to bootstrap a cluster, etcd requires the URL from the configuration
 		self.ID += ":" + rand.Text()
 	}
 	return c.peerURL(self)

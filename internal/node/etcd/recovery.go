@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/datadir"
@@ -32,6 +33,21 @@ const (
 	metaPagesSize = 128 << 10
 )
 
+// filesIn returns the paths of the files in dir whose names have the given suffix. A missing directory has none. Unlike
+// filepath.Glob, it reports other errors.
+func filesIn(dir, suffix string) (paths []string, err error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), suffix) {
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	return paths, nil
+}
+
 // rewriteUnsynced rewrites and syncs the data that may exist only in the kernel's page cache. Such data remains if the
 // previous process was killed. It also remains after a failed sync, because the kernel then marks the unwritten pages
 // as clean. Without this step, a member could rely on entries that the next power failure would lose.
@@ -39,7 +55,7 @@ const (
 // Two parts of the data can be affected. One is the last WAL file; earlier files are safe because a failed sync stops
 // the member. The other is the database's meta pages, which are written last and synced separately.
 func rewriteUnsynced(dir string) error {
-	logs, err := filepath.Glob(filepath.Join(datadir.ToWALDir(dir), "*.wal"))
+	logs, err := filesIn(datadir.ToWALDir(dir), ".wal")
 	if err != nil {
 		return fmt.Errorf("find log: %w", err)
 	}
@@ -89,8 +105,11 @@ func rewriteFile(path string, limit int64) (err error) {
 // etcd would mistake it for the new database, and this member's state would be missing entries that all other members
 // have.
 func installDatabase(dir string, logger *zap.Logger) error {
-	received, err := filepath.Glob(filepath.Join(datadir.ToSnapDir(dir), "*.snap.db"))
-	if err != nil || len(received) == 0 || !wal.Exist(datadir.ToWALDir(dir)) {
+	received, err := filesIn(datadir.ToSnapDir(dir), ".snap.db")
+	if err != nil || len(received) == 0 {
+		return err
+	}
+	if hasData, err := HasData(dir); !hasData {
 		return err
 	}
 	snapshots, err := wal.ValidSnapshotEntries(logger, datadir.ToWALDir(dir))

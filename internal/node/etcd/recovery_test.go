@@ -151,7 +151,8 @@ func TestCrashDuringFirstStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(empty.Close(), DiscardUnstarted(dir)); err != nil || HasData(dir) {
+	err = errors.Join(empty.Close(), DiscardUnstarted(dir))
+	if hasData, readErr := HasData(dir); err != nil || readErr != nil || hasData {
 		t.Fatalf("the empty log was not discarded: %v", err)
 	}
 	w.start("a", false)

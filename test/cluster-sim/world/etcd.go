@@ -158,7 +158,8 @@ func (e *embeddedEtcd) configure(p *nodeProcess, cfg *node.Config, ports *node.P
 	e.cluster.processes.Store(&p.goroutines, &p.process)
 	e.cluster.nodes.Store(&p.process, p)
 	dir := filepath.Join(cfg.DataDir, "etcd")
-	p.server.newMember.Store(!etcd.HasData(dir) || p.server.joining() && etcd.Unstarted(dir))
+	hasData, _ := etcd.HasData(dir) // the node reports the error
+	p.server.newMember.Store(!hasData || p.server.joining() && etcd.Unstarted(dir))
 	cfg.Engine, cfg.Etcd.Prefix = node.EngineEtcd, "/coordd/"
 	cfg.ElectionTimeout = 10 * e.w.plan.roundTrip // as docs/etcd.md advises
 	ports.OpenEtcdLog = func(cfg etcdlog.Config) (*etcdlog.Engine, error) {
