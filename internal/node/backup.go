@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"coordd.dev/internal/backup"
 	"coordd.dev/internal/node/peer"
@@ -58,9 +59,18 @@ func Backup(ctx context.Context, cfg BackupConfig) (backup.Header, error) {
 // replay applies the log to a new replica. It works on a copy of the data, because opening an engine modifies
 // the engine's files.
 func replay(ctx context.Context, stopped *peer.StoppedNode, copied, etcdPrefix string) (*replica.Replica, uint64, error) {
-	hasRaft, hasEtcd := dirExists(stopped.RaftDir), dirExists(stopped.EtcdDir)
-	switch {
+	entries, err := os.ReadDir(filepath.Dir(stopped.RaftDir))
+	if err != nil {
+		return nil, 0, err
+	}
+	has := func(dir string) bool {
+		return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == filepath.Base(dir) })
+	}
+	switch hasRaft, hasEtcd := has(stopped.RaftDir), has(stopped.EtcdDir); {
 	case hasRaft && !hasEtcd:
+		if err := checkDamageMark(stopped.RaftDir); err != nil {
+			return nil, 0, fmt.Errorf("%w; use the data directory of another node. If there is none, delete %s and try again", err, damageMark(stopped.RaftDir))
+		}
 		if err := copyTree(stopped.RaftDir, copied); err != nil {
 			return nil, 0, err
 		}

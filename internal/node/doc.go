@@ -19,6 +19,7 @@
 //	secondcluster.go      keeps a member without --join from forming a second cluster after losing its data
 //	singlecluster.go      nodes that formed a single-node cluster before they were configured
 //	engine.go             engine selection; raft.go and etcd*.go open the engines (build tag noetcd omits etcd)
+//	damage.go             replaces a node whose data is damaged; datawatch.go notices a deleted data directory
 //	ports.go, tls.go      listeners; clientport.go, peers.go, admin.go and redis.go serve one port each
 //	debug*.go             process diagnostics for coordctl debug
 //	backup.go             backups from a stopped node's data

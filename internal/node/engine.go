@@ -5,15 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"coordd.dev/internal/node/peer"
-	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
-	"coordd.dev/raftstore/hraft"
 )
 
 // logIndexInterval is how often a node that uses an external etcd persists its log index.
@@ -42,9 +44,12 @@ func (n *Node) openEngine(ctx context.Context) (engine raftstore.Engine, storage
 // was used with another engine.
 func (n *Node) checkEngineDirs(otherEngines ...string) error {
 	for _, dir := range otherEngines {
-		if dirExists(dir) {
+		switch _, err := os.Stat(dir); {
+		case err == nil:
 			return fmt.Errorf("directory %s contains data from another --engine, in %s: start this node with the same "+
 				"--engine as before. To change the engine, run coordctl snapshot save, stop all old nodes, %s", n.cfg.DataDir, dir, peer.AdviceRestore)
+		case !errors.Is(err, fs.ErrNotExist):
+			return err
 		}
 	}
 	return nil
@@ -91,36 +96,19 @@ func (n *Node) storeLogIndex() {
 	}
 }
 
+// dirExists reports false only if dir is known to be absent. After any other error, it reports true, so that the
+// caller goes on to use the directory and gets the error.
 func dirExists(dir string) bool {
 	_, err := os.Stat(dir)
-	return err == nil
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// resetIfDamaged returns the error that the node exits with. If the given failure shows that the node's data cannot
-// be trusted, resetIfDamaged also gives the data directory a new identity. On the next start, the node rejoins under
-// that identity and replaces its old one. The reset is necessary because a node with damaged data must not vote. It is
-// safe because the other members have every acknowledged entry.
-//
-// There are two exceptions. Data in a newer format is intact, and only needs a newer coordd. With etcd, the
-// data directory does not contain the state machine's state, so the node only has to replay the log.
-func (n *Node) resetIfDamaged(failure error) error {
-	if errors.Is(failure, raftstore.ErrNewerFormat) {
-		return failure
+// explainPermission adds the remedy if the node has failed because it may not use a file in its data directory. This
+// happens after a start as another user. It matches the error text, because the libraries do not always wrap errors.
+func (n *Node) explainPermission(err error) error {
+	denied := func(errno syscall.Errno) bool { return strings.Contains(err.Error(), errno.Error()) }
+	if err == nil || !denied(syscall.EACCES) && !denied(syscall.EPERM) || !strings.Contains(err.Error(), filepath.Clean(n.cfg.DataDir)) {
+		return err
 	}
-	if n.cfg.Engine == EngineEtcd && errors.Is(failure, server.ErrDiverged) {
-		return fmt.Errorf("%w; restart the node to replay the log", failure)
-	}
-	if !errors.Is(failure, server.ErrDiverged) && !errors.Is(failure, hraft.ErrDamaged) {
-		return failure
-	}
-	newID, aside, err := n.identity.ResetDamaged()
-	if errors.Is(err, peer.ErrNoOtherMember) {
-		return fmt.Errorf("%w; no other node has this data: %s", failure, peer.AdviceRestore)
-	}
-	if err != nil {
-		return errors.Join(failure, err)
-	}
-	n.logger.Error("this node's data is unusable and has been set aside: restart the node to fetch the data from the other members",
-		"err", failure, "next_node", newID, "set_aside", aside)
-	return fmt.Errorf("%w; restart the node: it will rejoin as node %s, and the old data will be set aside as %s", failure, newID, aside)
+	return fmt.Errorf("%w; if another user owns the file, run as root: chown -R %d:%d %s", err, os.Geteuid(), os.Getegid(), shell.Operand(n.cfg.DataDir))
 }

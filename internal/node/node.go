@@ -85,6 +85,7 @@ type Node struct {
 	engine        atomic.Pointer[raftstore.Engine]
 	limits        atomic.Pointer[[]capacity.Limit]    // this node's limits, as last measured
 	memory        atomic.Pointer[coordv1.MemoryUsage] // as last measured
+	data          *dataWatch
 	server        atomic.Pointer[server.Server]
 
 	peerPortOpened time.Time
@@ -159,7 +160,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if err == nil {
 		n.logger.Info("stopped")
 	}
-	return n.explainFullDisk(explainEtcdPanic(err))
+	return n.explainPermission(n.explainFullDisk(explainEtcdPanic(err)))
 }
 
 // inBackground runs f in a goroutine. The returned function cancels f's context and waits for f to return.
@@ -239,15 +240,20 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 
 	engine, storage, err := n.openEngine(ctx) // waits until this node belongs to a cluster
 	if engine == nil {
-		return n.resetIfDamaged(err) // err is nil if ctx was cancelled
+		return n.replaceIfDamaged(ctx, err) // err is nil if ctx was cancelled
 	}
 	defer failpoint.Here(failpoint.StopDiskClosed)
-	defer closing("disk", storage.Close)
+	closeStorage := sync.OnceValue(storage.Close)
+	defer closing("disk", closeStorage)
 	defer failpoint.Here(failpoint.StopEngineClosed)
 	defer closing("engine", engine.Close)
 	log := raftstore.NewLog(engine, raftstore.Config{Barrier: &n.tokenFloor, TracerProvider: telemetry.tracers, MeterProvider: telemetry.meters})
 	defer failpoint.Here(failpoint.StopLogClosed)
 	defer closing("log", log.Close)
+	if n.data, err = n.openDataWatch(func() error { return errors.Join(engine.Close(), closeStorage()) }); err != nil {
+		return err
+	}
+	defer n.data.close()
 
 	n.checkConflicts(ctx, storage)
 	acceptClients() // new connections now wait for the server
@@ -306,10 +312,11 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 	defer n.storeLogIndex()
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
-	watched := make(chan error, 3)
+	watched := make(chan error, 4)
 	running.Go(func() { watched <- n.watchReadiness(watching, log) })
 	running.Go(func() { watched <- n.mux.TrackLastSeen(watching) })
 	running.Go(func() { watched <- n.watchClaims(watching, log) })
+	running.Go(func() { watched <- n.data.run(watching) })
 	running.Go(func() { n.watchConflicts(watching, log.Engine()) })
 	running.Go(func() { n.trackLogIndex(watching) })
 	running.Go(func() { n.replaceLostLeaders(watching, log.Engine()) })
@@ -332,6 +339,10 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 		failure = fmt.Errorf("server exited: %w", err)
 	case failure = <-watched:
 	}
+	if failure != nil {
+		stopWatching()
+		failure = n.outliveData(ctx, log.Engine(), failure)
+	}
 	n.health.stop()
 	n.failure = failure
 	close(n.stopping)
@@ -345,5 +356,8 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 		n.logger.Warn("some calls were aborted", "err", err)
 	}
 	failpoint.Here(failpoint.StopServed)
-	return n.resetIfDamaged(failure)
+	if damaged, err := n.markIfDamaged(failure); !damaged {
+		return err
+	}
+	return fmt.Errorf("%w; restart the node to fetch the data from the other members", failure)
 }

@@ -298,7 +298,7 @@ func TestNewerFormatIsNotReset(t *testing.T) {
 		t.Fatal(err)
 	}
 	cause := fmt.Errorf("open log: %w: entry 7: %w", hraft.ErrDamaged, raftstore.ErrNewerFormat)
-	if err := (&Node{identity: identity}).resetIfDamaged(cause); err != cause { //nolint:errorlint // the very same error
+	if err := (&Node{identity: identity}).replaceIfDamaged(t.Context(), cause); err != cause { //nolint:errorlint // the very same error
 		t.Errorf("got %v", err)
 	}
 	if err := identity.Close(); err != nil {

@@ -20,6 +20,9 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 	if err := n.checkEngineDirs(n.identity.EtcdDir()); err != nil {
 		return nil, nil, err
 	}
+	if err := checkDamageMark(n.identity.RaftDir()); err != nil {
+		return nil, nil, err
+	}
 	bootstrap, err := n.joinCluster(ctx)
 	if err != nil || ctx.Err() != nil {
 		return nil, nil, err

@@ -99,7 +99,7 @@ func (s *Server) target(ctx context.Context, method string) (string, error) {
 		}
 	default:
 	}
-	if local(method) {
+	if local(method) || method == coordv1.ClusterService_SaveSnapshot_FullMethodName && s.dataGone() {
 		return "", nil
 	}
 	action := path.Base(method)
@@ -265,6 +265,15 @@ func (s *Server) closure() (changed <-chan struct{}, why error) {
 		return nil, nil
 	}
 	return s.cfg.Closed()
+}
+
+// ErrDataGone is what Config.Closed wraps if the node has lost its storage and stopped its engine. The server then
+// serves backups from its own state, which may be the last copy.
+var ErrDataGone = errors.New("the data directory was deleted or replaced")
+
+func (s *Server) dataGone() bool {
+	_, why := s.closure()
+	return errors.Is(why, ErrDataGone)
 }
 
 // isAllowedWhileClosed reports whether a method may be called while the node is closed. Reads, cluster

@@ -146,6 +146,9 @@ func (id *Identity) Close() error {
 // Dir returns the data directory.
 func (id *Identity) Dir() string { return id.dir }
 
+// RecordFile returns the path of node.json.
+func (id *Identity) RecordFile() string { return filepath.Join(id.dir, recordFile) }
+
 // RaftDir returns raft's data directory.
 func (id *Identity) RaftDir() string { return filepath.Join(id.dir, raftDir) }
 

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,28 +21,58 @@ import (
 //     and must exit or reopen the directory.
 //  2. The next time the directory is opened, moveAside renames the engine's old directory.
 
-var (
-	// ErrNoOtherMember means that there is no other member from which the node could recover its data.
-	ErrNoOtherMember = errors.New("no other member has the data")
+var errReset = errors.New("the data directory already belongs to a new node, because this node's data was set aside")
 
-	errReset = errors.New("the data directory already belongs to a new node, because this node's data was set aside")
-)
+// HasPeers reports whether the node knows that its cluster has other nodes. A node in PhaseAdopted got its cluster id
+// from another node, so other nodes exist even if it has not stored a member list yet.
+func (id *Identity) HasPeers() bool {
+	r := id.current()
+	return r.Phase == PhaseAdopted || id.hasOther(r.Members)
+}
+
+// OthersHaveQuorum reports whether a majority of the voters, not counting this node, are ready and follow the same
+// leader. That leader has every acknowledged entry, so the cluster does not need this node's data.
+func (m *Mux) OthersHaveQuorum(ctx context.Context) bool {
+	ctx, cancel := m.withTimeout(ctx, roundTimeout)
+	defer cancel()
+	ready := make(map[string]NodeInfo)
+	found := false
+	m.askAll(ctx, m.knownAddresses(), func(info NodeInfo) {
+		if info.NotReady == "" && info.NodeID != m.cfg.Identity.NodeID() {
+			ready[info.NodeID] = info
+		}
+		if found = found || isQuorum(ready, info.LeaderID); found {
+			cancel()
+		}
+	})
+	return found
+}
+
+// isQuorum reports whether nodes includes the leader and a majority of its voters, all of which follow it.
+func isQuorum(nodes map[string]NodeInfo, leader string) bool {
+	voters, following := 0, 0
+	for _, member := range nodes[leader].Members {
+		if !member.Voter {
+			continue
+		}
+		voters++
+		if nodes[member.ID].LeaderID == leader {
+			following++
+		}
+	}
+	return following > voters/2
+}
 
 // ResetDamaged resets a node whose raft data cannot be trusted. The new node keeps the cluster id, fetches the
 // data from the other members, and replaces the old node in the configuration. ResetDamaged returns the new
 // node's id and the path that the old data will be moved to.
 //
-// If the node knows of no other node in its cluster, ResetDamaged changes nothing and returns ErrNoOtherMember.
+// A reset cannot be undone, so call ResetDamaged only after [Mux.OthersHaveQuorum] has returned true.
 func (id *Identity) ResetDamaged() (newID, asidePath string, err error) {
 	id.writing.Lock()
 	defer id.writing.Unlock()
 	if id.reset {
 		return "", "", fmt.Errorf("reset node: %w", errReset)
-	}
-	// A node in PhaseAdopted got its cluster id from another node, so other nodes exist even if it has not
-	// stored a member list yet.
-	if id.record.Phase != PhaseAdopted && !id.hasOther(id.record.Members) {
-		return "", "", fmt.Errorf("reset node: %w", ErrNoOtherMember)
 	}
 	replaces := cmp.Or(id.record.Replaces, id.nodeID) // Replaces is set if this node never became a member itself
 	next := record{
@@ -86,13 +117,15 @@ func moveAside(dir string, r record) (record, error) {
 	}
 	name, _, _ := strings.Cut(r.Aside, ".")
 	from, to := filepath.Join(dir, name), filepath.Join(dir, r.Aside)
-	if _, err := os.Lstat(to); errors.Is(err, fs.ErrNotExist) {
-		if err := os.Rename(from, to); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return r, fmt.Errorf("set old data aside: %w", err)
-		}
-		if err := durable.SyncDir(dir); err != nil {
-			return r, fmt.Errorf("set old data aside: %w", err)
-		}
+	_, err := os.Lstat(to)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = os.Rename(from, to)
+	}
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = durable.SyncDir(dir)
+	}
+	if err != nil {
+		return r, fmt.Errorf("set old data aside: %w", err)
 	}
 	failpoint.Here(failpoint.DataSetAside)
 	r.Aside = ""

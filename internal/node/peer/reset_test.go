@@ -149,17 +149,22 @@ func TestResetDamagedCrash(t *testing.T) {
 	}
 }
 
-// The only node with the data keeps them.
-func TestResetDamagedNeedsOtherMember(t *testing.T) {
-	dir, old := memberDir(t)
-	id := openIdentity(t, dir)
-	if _, _, err := id.ResetDamaged(); !errors.Is(err, ErrNoOtherMember) {
-		t.Errorf("the reset: %v, want ErrNoOtherMember", err)
-	}
-	closeIdentity(t, id)
-	id = openIdentity(t, dir)
-	defer closeIdentity(t, id)
-	if data, err := os.ReadFile(filepath.Join(id.RaftDir(), "log")); err != nil || string(data) != "promises" || id.NodeID() != old {
-		t.Errorf("%q, %v, of %s", data, err, id.NodeID())
+func TestIsQuorum(t *testing.T) {
+	members := []raftstore.Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}, {ID: "learner"}}
+	following := func(leader string) NodeInfo { return NodeInfo{LeaderID: leader, Members: members} }
+	for _, test := range []struct {
+		name  string
+		nodes map[string]NodeInfo
+		want  bool
+	}{
+		{"the leader and a follower", map[string]NodeInfo{"a": following("a"), "b": following("a")}, true},
+		{"the leader alone", map[string]NodeInfo{"a": following("a")}, false},
+		{"the leader and a non-voter", map[string]NodeInfo{"a": following("a"), "learner": following("a")}, false},
+		{"followers of a leader that is gone", map[string]NodeInfo{"b": following("a"), "c": following("a")}, false},
+		{"two leaders", map[string]NodeInfo{"a": following("a"), "b": following("b")}, false},
+	} {
+		if got := isQuorum(test.nodes, "a"); got != test.want {
+			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
+		}
 	}
 }

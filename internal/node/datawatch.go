@@ -1,0 +1,138 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"coordd.dev/internal/server"
+	"coordd.dev/internal/server/sleep"
+	"coordd.dev/raftstore"
+)
+
+// The engines write to open files, and these writes still succeed after the files were deleted. Without the check in
+// this file, a node would keep confirming writes that its next restart loses.
+
+const (
+	dataCheckInterval = time.Second
+
+	// lastTransferTimeout limits the attempt of a leader without data to hand over its leadership.
+	lastTransferTimeout = time.Second
+)
+
+// A dataWatch notices if the data directory, or an essential part of it, is deleted or replaced.
+type dataWatch struct {
+	pinned     []*os.File // must stay the same files; they are kept open, so that their inode numbers are not reused
+	required   []string   // must exist, but are replaced in normal operation
+	logDir     string     // must contain a segment of the log; may be empty
+	stopEngine func() error
+}
+
+// openDataWatch starts to track the files of the running engine. Nodes of an external etcd have none.
+func (n *Node) openDataWatch(stopEngine func() error) (*dataWatch, error) {
+	w := &dataWatch{stopEngine: stopEngine}
+	if n.cfg.usesExternalEtcd() {
+		return w, nil
+	}
+	dir, logDir := n.identity.RaftDir(), "wal"
+	pinned := []string{".", logDir, "wal/wal-meta.db", "written", "snapshots"}
+	w.required = []string{n.identity.RecordFile()}
+	if n.cfg.Engine == EngineEtcd {
+		dir, logDir = n.identity.EtcdDir(), "member/wal"
+		pinned = []string{".", logDir}
+		w.required = append(w.required, filepath.Join(dir, "member/snap/db"))
+	}
+	for _, name := range pinned {
+		f, err := os.Open(filepath.Join(dir, name))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // Ports.OpenDisk may keep the data elsewhere
+		}
+		if err != nil {
+			w.close()
+			return nil, fmt.Errorf("watch data directory: %w", err)
+		}
+		if w.pinned = append(w.pinned, f); name == logDir {
+			w.logDir = f.Name()
+		}
+	}
+	return w, nil
+}
+
+func (w *dataWatch) close() {
+	for _, f := range w.pinned {
+		_ = f.Close() // nothing was written
+	}
+}
+
+// run returns an error as soon as the data is gone, and nil when ctx is cancelled.
+func (w *dataWatch) run(ctx context.Context) error {
+	for sleep.For(ctx, dataCheckInterval) {
+		if err := w.check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// check returns an error that wraps server.ErrDataGone if a file is known to be missing or replaced. It ignores files
+// that it cannot examine.
+func (w *dataWatch) check() error {
+	isMissing := func(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) }
+	for _, f := range w.pinned {
+		now, err := os.Stat(f.Name())
+		if isMissing(err) {
+			return fmt.Errorf("%w: %s is missing", server.ErrDataGone, f.Name())
+		}
+		if own, ownErr := f.Stat(); err == nil && ownErr == nil && !os.SameFile(own, now) {
+			return fmt.Errorf("%w: %s is not the one that this node opened", server.ErrDataGone, f.Name())
+		}
+	}
+	for _, path := range w.required {
+		if _, err := os.Stat(path); isMissing(err) {
+			return fmt.Errorf("%w: %s is missing", server.ErrDataGone, path)
+		}
+	}
+	if w.logDir == "" {
+		return nil
+	}
+	isSegment := func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".wal" }
+	if entries, err := os.ReadDir(w.logDir); err == nil && !slices.ContainsFunc(entries, isSegment) {
+		return fmt.Errorf("%w: the log in %s is missing", server.ErrDataGone, w.logDir)
+	}
+	return nil
+}
+
+// outliveData keeps a failed node running if its data is gone, because its memory may hold the last copy of the state.
+// It stops the engine, so that the node neither votes nor confirms writes, and returns when ctx is cancelled. The
+// failure need not come from the dataWatch: a write may have failed first. If the data is still there, outliveData
+// returns failure at once.
+func (n *Node) outliveData(ctx context.Context, engine raftstore.Engine, failure error) error {
+	gone := failure
+	if !errors.Is(gone, server.ErrDataGone) {
+		if gone = n.data.check(); gone == nil {
+			return failure
+		}
+	}
+	why := fmt.Errorf("%w. Unless the other nodes have a quorum, do not stop this one before you have saved its state with coordctl snapshot save; "+
+		`see "A deleted data directory" in docs/recovery.md`, gone)
+	n.health.setEngine(why)
+	n.blocked.set(why)
+	if state, _ := engine.State(); state.Leader && len(engine.Members()) > 1 {
+		transfer, cancel := context.WithTimeout(ctx, lastTransferTimeout)
+		_ = engine.Transfer(transfer, "") // if it fails, the others elect a leader
+		cancel()
+	}
+	_ = n.data.stopEngine() // the errors concern files that are gone
+	for {
+		n.logger.Error("not ready", "why", why)
+		if !sleep.For(ctx, repeatAfter) {
+			return gone
+		}
+	}
+}
