@@ -299,7 +299,7 @@ func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
 		PerClient: n.cfg.perClient(),
 		Locate:    n.locate, Dial: n.mux.DialCalls, Ask: n.askPeer, Heard: n.mux.ReportedAddress, Contact: n.contact,
-		SetupAllowance: n.mux.SetupAllowance,
+		SetupAllowance: n.mux.SetupAllowance, MoveAdvice: n.moveAdvice,
 		TracerProvider: telemetry.tracers, MeterProvider: telemetry.meters, Propagator: telemetry.propagator,
 		Logger: n.logger, Debug: n.debugFiles(telemetry.metrics),
 	}
@@ -320,6 +320,7 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 	running.Go(func() { n.watchConflicts(watching, log.Engine()) })
 	running.Go(func() { n.trackLogIndex(watching) })
 	running.Go(func() { n.replaceLostLeaders(watching, log.Engine()) })
+	running.Go(func() { n.findMovedMembers(watching, log.Engine()) })
 	running.Go(func() { n.trackCapacity(watching) })
 	running.Go(func() { n.backups.Run(watching) })
 	served := make(chan error, len(listeners))

@@ -61,20 +61,12 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 	if err != nil {
 		return nil, nil, errors.Join(err, disk.Close())
 	}
-	for _, m := range engine.Members() {
-		if m.ID == n.identity.NodeID() && m.Address != n.peerAddress {
-			n.logger.Info("this node has a new peer address; the leader will change it in the configuration", "from", m.Address, "to", n.peerAddress)
-		}
-	}
 	return engine, disk, nil
 }
 
 // joinCluster waits until this node belongs to a cluster or ctx is cancelled. If this node must bootstrap the
 // cluster, joinCluster returns the initial configuration.
 func (n *Node) joinCluster(ctx context.Context) ([]raftstore.Member, error) {
-	if len(n.join) > 0 && n.identity.ClusterID() != "" {
-		n.logger.Info("this node already belongs to a cluster, so --join has no effect", "cluster", n.identity.ClusterID())
-	}
 	initial, err := peer.Form(ctx, peer.FormConfig{
 		Identity: n.identity, Mux: n.mux, Address: n.peerAddress,
 		Join: n.join, Expect: n.cfg.BootstrapExpect, Logger: n.logger,

@@ -76,6 +76,10 @@ type Config struct {
 	// lists it. It does not block, and may be nil.
 	Removed func() bool
 
+	// MoveAdvice returns what an operator must do if there is no leader because members have moved, or "".
+	// It does not block, and may be nil.
+	MoveAdvice func() string
+
 	// Closed returns an error while the node must reject sessions and writes. The returned channel is
 	// closed when the error may have changed. If Closed is nil, the node is always open.
 	Closed func() (changed <-chan struct{}, why error)
@@ -147,6 +151,9 @@ func (c Config) validate() error {
 func (c Config) withDefaults() Config {
 	if c.InitialVersion == nil {
 		c.InitialVersion = func() uint64 { return 0 }
+	}
+	if c.MoveAdvice == nil {
+		c.MoveAdvice = func() string { return "" }
 	}
 	if c.Removed == nil {
 		c.Removed = func() bool { return false }
