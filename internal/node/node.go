@@ -266,7 +266,7 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 		return err
 	}
 	n.server.Store(srv)
-	n.health.setServer(srv.Ready)
+	n.health.setServer(srv.Settled)
 	redis := n.openRedis(srv, telemetry)
 	defer redis.wait()
 	grpcClients, jsonClients := n.openClientPort(api, telemetry.refusals)
