@@ -29,7 +29,7 @@
 //  1. Node.runParts starts all components in order. Its deferred calls stop them in reverse order.
 //  2. Flags take precedence over environment variables (COORDD_*), followed by the --config file and then the
 //     defaults. Values from every source go through the same flag parsing and validation.
-//  3. A port without TLS must listen on loopback, unless --insecure-allow-remote is set.
+//  3. A port without TLS or without authentication must listen on loopback, unless --insecure-allow-remote is set.
 //  4. [Node.Run] always returns after its context is cancelled. If shutdown hangs, Run stops waiting
 //     after a timeout (stopTimeout).
 //
