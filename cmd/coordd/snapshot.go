@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"io/fs"
 
 	"github.com/spf13/cobra"
 
+	"coordd.dev/internal/durable"
 	"coordd.dev/internal/node"
 	"coordd.dev/internal/shell"
 )
@@ -55,14 +56,16 @@ func snapshotCommand() *cobra.Command {
 
 // run writes the backup and prints what it contains.
 func (s *snapshotter) run(ctx context.Context, file string, stderr io.Writer) error {
-	if _, err := os.Lstat(file); err == nil && !s.force {
-		return fmt.Errorf("write backup: %s already exists: choose another name, or replace it with --force", file)
-	}
 	header, err := node.Backup(ctx, node.BackupConfig{
-		DataDir: s.dataDir, EtcdPrefix: s.prefix, File: file, Version: version,
+		DataDir: s.dataDir, EtcdPrefix: s.prefix, File: file, Replace: s.force, Version: version,
 		Progress: func(step string) { fmt.Fprintln(stderr, "coordd:", step) },
 	})
-	if err != nil {
+	switch {
+	case errors.Is(err, durable.ErrNotRegular):
+		return fmt.Errorf("%w: choose another name", err)
+	case errors.Is(err, fs.ErrExist):
+		return fmt.Errorf("write backup: %s already exists: choose another name, or replace it with --force", file)
+	case err != nil:
 		return err
 	}
 	fmt.Fprintf(stderr, "coordd: saved %s: cluster %s at log index %d, with %d sessions\n",

@@ -37,16 +37,6 @@ type Header struct {
 	StateHash     string `json:"state_hash"`
 }
 
-// WriteFile is like Save, but creates or replaces the file at path.
-func WriteFile(path string, write func(io.Writer) error, verified io.Writer) (Header, int64, error) {
-	f, err := durable.Create(path, true)
-	if err != nil {
-		return Header{}, 0, err
-	}
-	defer f.Close()
-	return Save(f, write, verified)
-}
-
 // Save writes a backup to f, and returns its header and size. The write function must produce a backup, for example
 // with a [Writer].
 //

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"coordd.dev/internal/backup"
+	"coordd.dev/internal/durable"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore/hraft"
@@ -20,7 +21,8 @@ import (
 type BackupConfig struct {
 	DataDir    string // the stopped node's data directory
 	EtcdPrefix string // the node's --etcd-prefix, if it used embedded etcd
-	File       string // replaced if it exists
+	File       string // the backup's path
+	Replace    bool   // replace File if it is an existing regular file
 	Version    string // this program's version, for the backup's header
 
 	// Progress is called before each slow step with a description of the step.
@@ -30,23 +32,27 @@ type BackupConfig struct {
 // Backup writes a backup of a stopped node's data directory, and returns the backup's header. It does not
 // modify that directory. While it runs, it keeps a temporary copy of the data next to the backup file.
 func Backup(ctx context.Context, cfg BackupConfig) (backup.Header, error) {
+	file, err := durable.Create(cfg.File, cfg.Replace)
+	if err != nil {
+		return backup.Header{}, fmt.Errorf("write backup: %w", err)
+	}
+	defer file.Close()
 	stopped, err := peer.OpenStopped(cfg.DataDir)
 	if err != nil {
 		return backup.Header{}, err
 	}
 	defer func() { _ = stopped.Close() }() // Close only unlocks the directory
-	copied, err := os.MkdirTemp(filepath.Dir(cfg.File), ".coordd-snapshot-")
+	copied, err := file.ScratchDir()
 	if err != nil {
 		return backup.Header{}, fmt.Errorf("copy data: %w", err)
 	}
-	defer func() { _ = os.RemoveAll(copied) }() // a failure only leaves the temporary copy behind
 	cfg.Progress("reading the data of node " + stopped.NodeID + " in " + cfg.DataDir)
 	replica, term, err := replay(ctx, stopped, copied, cfg.EtcdPrefix)
 	if err != nil {
 		return backup.Header{}, fmt.Errorf("read data directory %s: %w", cfg.DataDir, err)
 	}
 	cfg.Progress("writing and verifying " + cfg.File)
-	header, _, err := backup.WriteFile(cfg.File, func(w io.Writer) error {
+	header, _, err := backup.Save(file, func(w io.Writer) error {
 		_, err := replica.WriteBackup(w, cfg.Version, term)
 		return err
 	}, io.Discard)
