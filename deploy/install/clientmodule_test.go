@@ -21,7 +21,7 @@ func TestClientModuleMinimumVersions(t *testing.T) {
 	command(t, module, environ, "go", "mod", "tidy", "-diff") // considers all platforms and build tags
 	write(t, dir, "main.go", read(t, "testdata/oldest.go.txt"))
 	// Without this requirement, go mod tidy would choose the latest protobuf for the program's own import.
-	write(t, dir, "go.mod", "module example.com/shop\n\ngo 1.26.0\n\nrequire coordd.dev v0.0.0\n")
+	write(t, dir, "go.mod", "module example.com/shop\n\ngo 1.27.0\n\nrequire coordd.dev v0.0.0\n")
 	wantLastLine(t, shell(t, dir, environ, instructions+"go build coordd.dev/...\ngo run ."), "sent under the lock")
 	wantModules(t, dir, environ, listModules(t, module, environ))
 }
@@ -36,7 +36,7 @@ func TestClientModuleKeepsVersions(t *testing.T) {
 	write(t, dir, "service.go", read(t, "testdata/service.go.txt"))
 	write(t, dir, "go.mod", `module example.com/shop
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/hashicorp/memberlist v0.7.0

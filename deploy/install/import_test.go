@@ -74,7 +74,7 @@ func TestImportKeepsVersions(t *testing.T) {
 	needFull(t)
 	libraries := map[string]string{"github.com/jackc/pgx/v5": "v5.7.5", "github.com/redis/go-redis/v9": "v9.7.3"}
 	dir, proxy := t.TempDir(), t.TempDir()
-	mod, imports := "module example.com/shop\n\ngo 1.26\n", "package main\n"
+	mod, imports := "module example.com/shop\n\ngo 1.27\n", "package main\n"
 	for module, version := range libraries {
 		writeStandIn(t, proxy, module, version)
 		mod += "require " + module + " " + version + "\n"

@@ -16,7 +16,7 @@ import (
 // The program of these tests is a module with the path of the real one, because nothing else may import
 // this package. It has no dependencies, so it is built in a moment and without a network.
 const (
-	goMod = "module coordd.dev\n\ngo 1.26\n"
+	goMod = "module coordd.dev\n\ngo 1.27\n"
 
 	program = `package main
 
@@ -65,7 +65,7 @@ func TestVersionByWayOfBuilding(t *testing.T) {
 	build(`v1\.2\.3`, "-ldflags", "-X coordd.dev/internal/buildinfo.linked=v1.2.3")
 
 	got := runIn(t, dir, environ, "go", "run", "./cmd/program")
-	checkVersion(t, "go run", got, `v1\.4\.0|v1\.3\.1-0`) // Go 1.26 does not look at git here
+	checkVersion(t, "go run", got, `v1\.4\.0|v1\.3\.1-0`) // go run does not look at git here
 }
 
 // go install gets the module from a proxy, here a directory.

@@ -1,6 +1,6 @@
 module coordd.dev
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/cenkalti/backoff/v5 v5.0.0
