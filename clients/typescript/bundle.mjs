@@ -7,12 +7,11 @@
 
 import { writeFileSync } from "node:fs";
 import { resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 
-const root = fileURLToPath(new URL(".", import.meta.url));
+const root = import.meta.dirname;
 const dist = resolve(process.argv[2] ?? resolve(root, "dist"));
-const options = { absWorkingDir: root, bundle: true, platform: "node", target: "node20" };
+const options = { absWorkingDir: root, bundle: true, platform: "node", target: "node26" };
 
 const thread = await build({ ...options, entryPoints: ["src/renewal-thread.ts"], write: false });
 writeFileSync(resolve(dist, "renewal-source.js"), `exports.source = ${JSON.stringify(thread.outputFiles[0].text)};\n`);

@@ -1,4 +1,7 @@
 // `npm run lint` runs in the root of the repository, so that it also covers the examples and test programs.
+//
+// typescript-eslint needs the API of TypeScript 6, so package.json installs that under the name "typescript". The
+// compiler, tsc, is TypeScript 7, under the name "@typescript/native".
 import js from "@eslint/js";
 import { defineConfig } from "eslint/config";
 import ts from "typescript-eslint";

@@ -124,8 +124,8 @@ func useNPM(t *testing.T, dir string, environ []string, version string) {
 
 	tools := checkout(t) + "/clients/typescript" // make test-packages installs its node_modules
 	write(t, dir, "typed.mts", read(t, "testdata/typed.mts"))
-	command(t, dir, nil, tools+"/node_modules/.bin/tsc", "--strict", "--target", "es2022", "--module", "nodenext",
-		"--typeRoots", tools+"/node_modules/@types", "typed.mts")
+	command(t, dir, nil, tools+"/node_modules/.bin/tsc", "--strict", "--target", "es2025", "--module", "nodenext",
+		"--types", "node", "--typeRoots", tools+"/node_modules/@types", "typed.mts")
 	wantToken(t, command(t, dir, environ, "node", "typed.mjs"))
 }
 

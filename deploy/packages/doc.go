@@ -23,7 +23,7 @@
 // # Tools
 //
 // Most parts require only Go, and git in a checkout. None requires a container engine. The wheel requires Python
-// with flit_core. The npm package requires Node.js 20 and npm, which downloads the TypeScript
+// with flit_core. The npm package requires Node.js 26 and npm, which downloads the TypeScript
 // compiler. These two client packages are built in a copy of the source tree.
 //
 // If a tool is missing, the parts that need it are skipped with a message. However, if you explicitly

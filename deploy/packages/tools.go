@@ -32,15 +32,14 @@ func checkFlit(ctx context.Context) error {
 }
 
 // oldestNode is the major version of Node.js that the TypeScript client needs.
-const oldestNode = 20
+const oldestNode = 26
 
 func checkNPM(ctx context.Context) error {
 	_, err := exec.LookPath("npm")
-	version, _ := exec.CommandContext(ctx, "node", "--version").Output() // such as v20.1.0; nothing without Node.js
+	version, _ := exec.CommandContext(ctx, "node", "--version").Output() // such as v26.1.0; nothing without Node.js
 	major, _, _ := strings.Cut(strings.TrimPrefix(string(version), "v"), ".")
 	if n, _ := strconv.Atoi(major); err != nil || n < oldestNode {
-		return &missingToolError{fmt.Sprintf(
-			"it needs Node.js %d or later and npm: run `apt install nodejs npm`, or get a newer version from nodejs.org", oldestNode)}
+		return &missingToolError{fmt.Sprintf("it needs Node.js %d or later and npm: get them from nodejs.org", oldestNode)}
 	}
 	return nil
 }

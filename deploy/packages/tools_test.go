@@ -42,7 +42,7 @@ func TestMissingTool(t *testing.T) {
 	usePrograms(t, nil)
 	out := filepath.Join(t.TempDir(), "dist")
 	for _, c := range []struct{ args, advice, rest string }{
-		{"-only goproxy,npm,deb", "apt install nodejs npm", "ONLY=goproxy,deb "},
+		{"-only goproxy,npm,deb", "nodejs.org", "ONLY=goproxy,deb "},
 		{"-only deb,tarball -platforms darwin/arm64", "cannot build deb: it is for Linux only", "ONLY=tarball "},
 	} {
 		o, err := parseOptions(append(strings.Fields(c.args), "-out", out), io.Discard)
@@ -62,9 +62,9 @@ func TestLeftOut(t *testing.T) {
 		programs map[string]string
 		advice   string
 	}{
-		"no npm":      {nil, "apt install nodejs npm"},
-		"old Node.js": {map[string]string{"npm": "", "node": "echo v18.19.0"}, "Node.js 20 or later"},
-		"no registry": {map[string]string{"npm": "exit 1", "node": "echo v20.0.0"}, "could not download the TypeScript compiler"},
+		"no npm":      {nil, "nodejs.org"},
+		"old Node.js": {map[string]string{"npm": "", "node": "echo v25.9.0"}, "Node.js 26 or later"},
+		"no registry": {map[string]string{"npm": "exit 1", "node": "echo v26.0.0"}, "could not download the TypeScript compiler"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			usePrograms(t, c.programs)
@@ -94,6 +94,6 @@ func TestLeftOut(t *testing.T) {
 
 // A tool that is there and fails is an error, also without -only.
 func TestFailingTool(t *testing.T) {
-	usePrograms(t, map[string]string{"npm": `[ "$1" != run ]`, "node": "echo v20.0.0"})
+	usePrograms(t, map[string]string{"npm": `[ "$1" != run ]`, "node": "echo v26.0.0"})
 	wantError(t, build(t.Context(), options{out: t.TempDir(), dirty: true, parts: []string{"npm"}}, io.Discard), "npm run build")
 }

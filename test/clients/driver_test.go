@@ -40,7 +40,7 @@ var starting = make(chan struct{}, 2)
 var (
 	missingPython = probe(python+" -c 'import coordd'", "install Python 3.9 or later")
 	missingNode   = probe("node --version && test -f clients/typescript/dist/index.js",
-		"install Node.js 20 and npm, and run make test-clients")
+		"install Node.js 26 and npm, and run make test-clients")
 
 	pythonSync = language{"python", python + " test/clients/testdata/driver_sync.py", missingPython}
 	typeScript = language{"typescript", "node test/clients/testdata/driver.mjs", missingNode}

@@ -112,7 +112,7 @@ func TestSamples(t *testing.T) {
 		commands = append(commands, p.write(t, dir, fmt.Sprint("sample", i)))
 	}
 	typescript := filepath.Join(now, "clients/typescript")
-	if out, err := output(t, typescript, "node_modules/.bin/tsc", "--project", dir, "--typeRoots", "node_modules/@types"); err != nil {
+	if out, err := output(t, typescript, "node_modules/.bin/tsc", "--project", dir, "--types", "node", "--typeRoots", "node_modules/@types"); err != nil {
 		t.Fatalf("%s%v", out, err)
 	}
 	env := append(os.Environ(), "COORD_ENDPOINTS="+daemons.StartForTest(t, 1).Target(), "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1",
@@ -141,7 +141,7 @@ func TestRecipes(t *testing.T) {
 	needRelease(t)
 	testenv.Needs(t, "node", "npm", "python3")
 	old, now := writeRelease(t, t.TempDir()), checkout(t)
-	useCurrentNode(t, old)
+	useCurrentPrograms(t, old)
 	installTypeScript(t, filepath.Join(old, "examples/recipes/typescript"))
 	dir, clients := filepath.Join(old, "examples/recipes/go"), filepath.Join(old, "clients")
 	testenv.Must(t, os.RemoveAll(clients), os.Symlink(filepath.Join(now, "clients"), clients))
@@ -154,10 +154,17 @@ func TestRecipes(t *testing.T) {
 	}
 }
 
-// useCurrentNode edits the source tree old so that its tests use the coordd in TEST_BINARIES without rebuilding it.
-func useCurrentNode(t *testing.T, old string) {
-	const file = "test/daemons/testing.go"
-	texts, err := overlay.Apply(old, []overlay.Edit{{File: file, Old: "return out, buildTo(ctx, pkg, out)\n", New: "return out, nil\n"}})
+// useCurrentPrograms edits the source tree old so that its tests use the coordd in TEST_BINARIES without rebuilding it,
+// and the compiler and interpreter that the current clients require.
+func useCurrentPrograms(t *testing.T, old string) {
+	const recipes = "examples/recipes/go/languages_test.go"
+	texts, err := overlay.Apply(old, []overlay.Edit{
+		{File: "test/daemons/testing.go", Old: "return out, buildTo(ctx, pkg, out)\n", New: "return out, nil\n"},
+		{File: recipes, Old: `"typescript/bin/tsc"`, New: `".bin/tsc"`},
+		{File: recipes, Old: `"--typeRoots"`, New: `"--types", "node", "--typeRoots"`},
+	})
 	testenv.Must(t, err)
-	writeFile(t, filepath.Join(old, file), []byte(texts[file]))
+	for file, text := range texts {
+		writeFile(t, filepath.Join(old, file), []byte(text))
+	}
 }

@@ -35,7 +35,7 @@ func needPHP(t *testing.T)  { need(t, "apt-get install php-cli php-redis", "php"
 func needRuby(t *testing.T) { need(t, "apt-get install ruby ruby-redis", "ruby", "-rredis", "-e", "") }
 func needCLI(t *testing.T)  { need(t, "apt-get install redis-tools", "redis-cli", "--version") }
 func needNode(t *testing.T) {
-	need(t, "make test-redis, with Node.js 20 and npm", "node", "-r", "ioredis", "-r", "redlock", "-e", "0")
+	need(t, "make test-redis, with Node.js 26 and npm", "node", "-r", "ioredis", "-r", "redlock", "-e", "0")
 }
 
 // startChild starts a process, which is killed when ctx ends.

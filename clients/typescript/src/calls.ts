@@ -183,7 +183,6 @@ export class Calls {
     this.#closed.abort(new ClientClosedError("the client is closed; create a new one"));
     await this.#pool.close(timedOut);
     this.transport.close();
-    this.scopes.close();
   }
 
   /** Keeps the process alive during the work, and aborts the work with the signal or when the client closes. */
@@ -266,7 +265,7 @@ export class Calls {
       const forget = hold ? onAbort(this.draining, markUnused) : ignore;
       try {
         call.onSession?.(session, requestId);
-        const sent = this.#send(run, session, requestId, signal);
+        const sent: Promise<T & Granted> = this.#send(run, session, requestId, signal);
         const answer = await (readerTurn?.passDuring(sent, this.#waiting <= MANY_WAITING) ?? sent);
         if (!hold) {
           this.#pool.put(session);
@@ -275,7 +274,7 @@ export class Calls {
         }
         signal.throwIfAborted();
         if (session.loss()) throw session.signal.reason;
-        return hold(answer, this.#grant(run, session, requestId, answer));
+        return hold(answer as never, this.#grant(run, session, requestId, answer));
       } catch (error) {
         // The pool hands out no doubtful session, so any doubt is about this call.
         const unknown = !hold && session.doubtful && (signal.aborted || !isRefusal(error, ...RESULTS));

@@ -1,6 +1,5 @@
 import { Calls } from "./calls.js";
 import * as check from "./check.js";
-import "./dispose.js";
 import { Election } from "./election.js";
 import { Flight, type FlightSettings } from "./flight.js";
 import { Limiter, type LimiterOptions } from "./limiter.js";

@@ -1,4 +1,4 @@
-import { inspect, types } from "node:util";
+import { inspect } from "node:util";
 import type { Identity } from "./identity.js";
 
 /** Base class for coordd errors. Invalid arguments cause a TypeError, RangeError or DOMException instead. */
@@ -139,6 +139,6 @@ export function isRefusal(error: unknown, ...reasons: string[]): error is Refuse
 /** @internal Returns the text of anything that was thrown. */
 export function messageOf(error: unknown): string {
   if (error instanceof AggregateError && error.message === "") return error.errors.map(messageOf).join(", ");
-  if (error instanceof Error || types.isNativeError(error)) return typeof error.message === "string" ? error.message : inspect(error.message);
+  if (error instanceof Error || Error.isError(error)) return typeof error.message === "string" ? error.message : inspect(error.message);
   return typeof error === "string" ? error : inspect(error); // String fails for an object without a prototype
 }

@@ -3,7 +3,6 @@
 import { type Grant, outcomeUnknown, RESULTS } from "./calls.js";
 import { onAbort } from "./cancellation.js";
 import { type Loss, LOSSES } from "./deadline.js";
-import "./dispose.js";
 import { HoldLostError, isRefusal, type OutcomeUnknownError } from "./errors.js";
 import { publish } from "./events.js";
 import type { Scope } from "./scopes.js";

@@ -12,6 +12,9 @@
 //   pause, ping                                             frozen processes and readiness checks (K25, K26)
 //   events, tracing                                         diagnostics channels and spans (K11, K12)
 
+// The declarations need this library even if the program does not name it.
+/// <reference lib="esnext.disposable" preserve="true" />
+
 export { Client, locks } from "./client.js";
 export { Delivery } from "./delivery.js";
 export { type CampaignOptions, Election, type Leader, Leadership, type LeadOptions } from "./election.js";

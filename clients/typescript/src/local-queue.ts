@@ -76,12 +76,11 @@ export class Turn {
   async passDuring<T>(grant: Promise<T>, pass: boolean): Promise<T> {
     const { readers } = this.queue;
     if (pass && !this.#endRead && readers.size + 1 < MAX_READERS) {
-      const ended = new Promise<void>((resolve) => {
-        this.#endRead = () => {
-          readers.delete(ended);
-          resolve();
-        };
-      });
+      const { promise: ended, resolve }: PromiseWithResolvers<void> = Promise.withResolvers();
+      this.#endRead = () => {
+        readers.delete(ended);
+        resolve();
+      };
       readers.add(ended);
       this.queue.leave();
     }

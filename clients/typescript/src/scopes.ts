@@ -1,11 +1,10 @@
 // Tracks a client's holds, and which of them protect the currently running code. Deadlock detection
-// (rule K16) and graceful shutdown need this information. The client uses AsyncLocalStorage only where
-// necessary, because it slows down every promise in Node 20.
+// (rule K16) and graceful shutdown need this information.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Signal } from "./cancellation.js";
 import type { NamedHold } from "./protocol.js";
-import { ignore, Waiters } from "./waiting.js";
+import { Waiters } from "./waiting.js";
 
 const MAX_LINEAGE = 64;
 
@@ -23,10 +22,7 @@ export class Scopes {
   readonly #open = new Set<Scope>();
   readonly #idle = new Waiters<undefined>();
 
-  constructor(readonly detectDeadlocks: boolean) {
-    // Node 20 tracks only promises that are made after the first use, and `enter` depends on such a promise.
-    if (detectDeadlocks) this.#storage.run([], ignore);
-  }
+  constructor(readonly detectDeadlocks: boolean) {}
 
   /** Registers a hold until the returned function is called. */
   open(scope: Scope): () => void {
@@ -78,9 +74,5 @@ export class Scopes {
     if (!this.detectDeadlocks) return undefined;
     const frame = String(new Error().stack).split("\n")[3] ?? "";
     return /([^/\\( ]+:\d+):\d+\)?$/.exec(frame)?.[1] ?? "";
-  }
-
-  close(): void {
-    this.#storage.disable();
   }
 }

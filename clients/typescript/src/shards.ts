@@ -1,5 +1,6 @@
 // Finds the owners of shards (rules K22 and K23). The workers hold the semaphore NAME, and shard i is the election NAME/i.
 
+import { crc32 } from "node:zlib";
 import type { Calls } from "./calls.js";
 import * as check from "./check.js";
 import { getLeader, type Leader, leaderOrNull, leadersIn, sameLeader } from "./election.js";
@@ -43,7 +44,7 @@ export class Shards {
    * same in every language.
    */
   of(key: string): number {
-    return crc32(Buffer.from(check.text("the key", key, Infinity))) % this.count;
+    return crc32(check.text("the key", key, Infinity)) % this.count;
   }
 
   /**
@@ -122,14 +123,4 @@ export class Shards {
     const advice = "use the existing count, or stop all workers and delete the semaphore with this name";
     throw new RefusedError(`${this.#what}: requested ${this.count} shards, but the set has ${limit}; ${advice}`, "MISMATCH");
   }
-}
-
-/** The IEEE checksum, which node:zlib has only from Node 20.15 on. */
-function crc32(bytes: Uint8Array): number {
-  let crc = ~0;
-  for (const byte of bytes) {
-    crc ^= byte;
-    for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
-  }
-  return ~crc >>> 0;
 }

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { json } from "node:stream/consumers";
 import { describe, test } from "node:test";
 import { DeadlockError } from "coordd";
-import { deferred, domException, startNode, unreachable, until } from "./cluster.mjs";
+import { domException, startNode, unreachable, until } from "./cluster.mjs";
 
 const { api, connect, endpoint, startProxy, waiting } = await startNode();
 const ifAvailable = { ifAvailable: true };
@@ -76,7 +76,7 @@ describe("calls", { concurrency: 4, timeout: 240_000 }, () => {
 
   test("a deadlock is refused with its cycle, even behind another waiting call of the client", async (t) => {
     const [a, b] = [connect(t, { ...detect, name: "a" }), connect(t, { ...detect, name: "b" })];
-    const [held, proceed] = [deferred(), deferred()];
+    const [held, proceed] = [Promise.withResolvers(), Promise.withResolvers()];
     const refused = a.semaphore("cycle", 1).request(async () => {
       held.resolve();
       await proceed.promise;
@@ -100,7 +100,7 @@ describe("calls", { concurrency: 4, timeout: 240_000 }, () => {
     await assert.rejects(client.once("self").run(() => client.once("self").run(unreachable)), DeadlockError);
     await assert.rejects(client.election("self").run("a", () => client.election("self").campaign("b")), DeadlockError);
     const block = async () => {
-      const dispose = (await client.locks.acquire("self"))[Symbol.asyncDispose]; // as the statement does, which Node 20 lacks
+      const dispose = (await client.locks.acquire("self"))[Symbol.asyncDispose]; // as the statement does, but the hold outlives the block
       await assert.rejects(client.locks.acquire("self"), DeadlockError);
       return dispose;
     };

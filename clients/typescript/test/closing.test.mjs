@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { HoldLostError } from "coordd";
-import { aborted, deferred, domException, events, shortTTL, startNode, unreachable, until } from "./cluster.mjs";
+import { aborted, domException, events, shortTTL, startNode, unreachable, until } from "./cluster.mjs";
 
 const { connect, revoke, run, startProxy } = await startNode();
 
@@ -27,7 +27,7 @@ const ways = {
 
 /** Starts work that ignores its signal until `finish` is called. */
 async function begin(way, client, name) {
-  const [started, finished] = [deferred(), deferred()];
+  const [started, finished] = [Promise.withResolvers(), Promise.withResolvers()];
   const result = way(client, name, {}, (hold) => (started.resolve(hold), finished.promise)).catch((error) => error);
   return { hold: await started.promise, finish: finished.resolve, result };
 }

@@ -126,12 +126,6 @@ export async function aborted(signal) {
   return signal.reason;
 }
 
-export function deferred() {
-  let resolve;
-  const promise = new Promise((r) => (resolve = r));
-  return { promise, resolve };
-}
-
 /** Returns a check for assert.rejects. */
 export function domException(name) {
   return (error) => error instanceof DOMException && error.name === name;

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";
 import { ClientClosedError, DeadlockError, FlightError, HoldLostError } from "coordd";
-import { aborted, deferred, domException, events, startNode, unreachable, until, vectors } from "./cluster.mjs";
+import { aborted, domException, events, startNode, unreachable, until, vectors } from "./cluster.mjs";
 
 const node = await startNode();
 const { api, connect, revoke, startProxy, waiting } = node;
@@ -15,7 +15,7 @@ const refuse = (answer) => answer.writeHead(429).end(JSON.stringify({ error: { c
 
 /** Begins a run for the key "k". It goes on with the function that `finish` gets. `result` is the value or the error. */
 async function begin(flight, options) {
-  const [begun, rest] = [deferred(), deferred()];
+  const [begun, rest] = [Promise.withResolvers(), Promise.withResolvers()];
   const result = caught(flight.do("k", options, async (run) => {
     begun.resolve(run);
     return (await rest.promise)(run);
@@ -47,7 +47,7 @@ describe("flights", { concurrency: 4, timeout: 240_000 }, () => {
   });
 
   test("only callers that joined during a run get its result", async (t) => {
-    const [probed, deliver] = [deferred(), deferred()];
+    const [probed, deliver] = [Promise.withResolvers(), Promise.withResolvers()];
     const endpoints = await startProxy(t, {
       "/v1/onces:begin": (outgoing, forward) => forward(undefined, async (answer) => {
         const body = Buffer.concat(await answer.toArray());
@@ -240,7 +240,7 @@ describe("flights", { concurrency: 4, timeout: 240_000 }, () => {
       await waiting("once", "left/k", 1);
       stop.abort();
       await waiting("once", "left/k", 0);
-      const got = deferred();
+      const got = Promise.withResolvers();
       finish(() => client.locks.request("left", () => got.resolve("locked")));
       await waiting("lock", "left");
       return [got.promise];

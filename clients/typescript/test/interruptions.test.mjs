@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OutcomeUnknownError } from "coordd";
-import { deferred, startNode, unreachable, until } from "./cluster.mjs";
+import { startNode, unreachable, until } from "./cluster.mjs";
 
 const { connect, api, startProxy } = await startNode();
 
@@ -19,7 +19,7 @@ test("a steal without the right to revoke is refused, and leaves the queue", asy
 });
 
 test("process reports an unknown outcome if the hold is lost during the acknowledgement", async (t) => {
-  const sent = deferred();
+  const sent = Promise.withResolvers();
   const client = connect(t, { endpoints: await startProxy(t, { "/v1/channels:acknowledge": sent.resolve }) });
   await client.queue("unknown").put(1);
   const rejected = assert.rejects(client.queue("unknown").process(() => {}), OutcomeUnknownError);
@@ -37,7 +37,7 @@ test("an outage fails all calls that wait for one lock, not one after the other"
 
 test("a callback that closes its client keeps the lock until it ends", async (t) => {
   const [client, other] = [connect(t, { ttl: 600_000 }), connect(t)];
-  const tried = deferred();
+  const tried = Promise.withResolvers();
   const result = client.locks.request("closing", async () => {
     await client.close();
     tried.resolve(await other.locks.acquire("closing", { ifAvailable: true }));
@@ -49,12 +49,12 @@ test("a callback that closes its client keeps the lock until it ends", async (t)
 
 test("close leaves a hold to its `await using` block", async (t) => {
   const [client, other] = [connect(t, { ttl: 600_000 }), connect(t)];
-  const hold = await client.locks.acquire("using");
-  const dispose = hold[Symbol.asyncDispose]; // as the statement does, which Node 20 lacks
-  await client.close();
-  assert.equal(hold.signal.aborted, true);
-  assert.equal(await other.locks.acquire("using", { ifAvailable: true }), null);
-  await assert.rejects(dispose.call(hold), { name: "HoldLostError" });
+  await assert.rejects(async () => {
+    await using hold = await client.locks.acquire("using");
+    await client.close();
+    assert.equal(hold.signal.aborted, true);
+    assert.equal(await other.locks.acquire("using", { ifAvailable: true }), null);
+  }, { name: "HoldLostError" });
   await other.locks.acquire("using", { timeout: 60_000 });
 });
 

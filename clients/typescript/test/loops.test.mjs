@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ClientClosedError, HoldLostError } from "coordd";
-import { aborted, deferred, events, shortTTL, startNode, unreachable, until } from "./cluster.mjs";
+import { aborted, events, shortTTL, startNode, unreachable, until } from "./cluster.mjs";
 
 const node = await startNode();
 const { connect, endpoint, revoke, startProxy, waiting } = node;
@@ -92,7 +92,7 @@ describe("loops", { concurrency: 4, timeout: 240_000 }, () => {
     const failures = events(t, "failed");
     const queue = await queueOf(connect(t, { ttl: shortTTL }), "jobs", "lost", "fails", "acks", "plain");
     await queue.close();
-    const [seen, proceed] = [[], deferred()];
+    const [seen, proceed] = [[], Promise.withResolvers()];
     const worker = queue.work({ concurrency: 2 }, async (job) => {
       seen.push(`${job.value} ${job.attempt}`);
       await proceed.promise;
@@ -182,7 +182,7 @@ describe("loops", { concurrency: 4, timeout: 240_000 }, () => {
   test("a shutdown refuses new work, and serves running work", async (t) => {
     const client = connect(t);
     const queue = await queueOf(client, "shutdown", 1, 2);
-    const [started, proceed] = [deferred(), deferred()];
+    const [started, proceed] = [Promise.withResolvers(), Promise.withResolvers()];
     const worker = queue.work(async () => {
       started.resolve();
       await proceed.promise;

@@ -14,6 +14,6 @@ export const samples = manual.split("\n## ").flatMap((section) => {
 /** Runs a sample with the names that it leaves to the reader. */
 export async function runSample({ source }, names) {
   const body = source.replace(/^import (.*) from (.*);$/gm, "const $1 = require($2);");
-  const { code } = await transform(`async function sample() { ${body} }`, { loader: "ts", target: "node20" });
+  const { code } = await transform(`async function sample() { ${body} }`, { loader: "ts", target: "node26" });
   await new Function("require", ...Object.keys(names), `${code}; return sample();`)(createRequire(import.meta.url), ...Object.values(names));
 }

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { describe, test } from "node:test";
 import { promisify } from "node:util";
-import { aborted, deferred, events, shortTTL, startNode, until } from "./cluster.mjs";
+import { aborted, events, shortTTL, startNode, until } from "./cluster.mjs";
 
 const [node, other] = await Promise.all([startNode(), startNode()]);
 const { connect, endpoint, run, startProxy } = node;
@@ -27,7 +27,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
     t.after(() => rmSync(directory, { recursive: true }));
     writeFileSync(join(directory, "token"), "secret");
     await exec("mkfifo", [join(directory, "pipe")]);
-    const renewed = deferred();
+    const renewed = Promise.withResolvers();
     const proxy = await startProxy(t, { "/v1/sessions:renew": (_, forward) => (forward(), renewed.resolve("renewed")) });
     const { line } = run(t, `import { open } from "node:fs";
       import { Client } from "coordd";
@@ -83,7 +83,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
   for (const named of [true, false]) {
     test(`moves its calls and watches from a silent node to ${named ? "the new leader" : "the follower that knows a new leader"}`, async (t) => {
       const [retries, failovers] = [events(t, "retry"), events(t, "failover")];
-      const [polled, stuck, served] = [deferred(), deferred(), []];
+      const [polled, stuck, served] = [Promise.withResolvers(), Promise.withResolvers(), []];
       const serve = (_, forward, request) => (served.push(request.headers.host), forward());
       const poll = (answer, _, { url }) => (url.endsWith("=0") ? answer.end('{"term":"7"}') : url.endsWith("=7") && polled.resolve(answer));
       const endpoints = await Promise.all([
@@ -109,7 +109,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
   }
 
   test("stays at a new leader although a request that it had forwarded fails", async (t) => {
-    const [first, second, stuck] = [deferred(), deferred(), deferred()];
+    const [first, second, stuck] = [Promise.withResolvers(), Promise.withResolvers(), Promise.withResolvers()];
     const poll = (answer, _, { url }) => (url.endsWith("=0") ? answer.end('{"term":"1"}') : (url.endsWith("=1") ? first : second).resolve(answer));
     const handlers = { ...noStatus, "/v1/locks:lock": stuck.resolve };
     const endpoints = [await startProxy(t, handlers), await startProxy(t, { ...noStatus, "/v1/leader": poll })];
@@ -125,7 +125,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
   });
 
   test("asks for news of a leader no more when it is not in use", async (t) => {
-    const [polled, polls] = [deferred(), []];
+    const [polled, polls] = [Promise.withResolvers(), []];
     const poll = (answer) => (polls.push(answer), polled.resolve(answer));
     const endpoints = [endpoint, await startProxy(t, { ...noStatus, "/v1/leader": poll })];
     const { child, line } = run(t, `let skipped = 0;
@@ -144,7 +144,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
   });
 
   test("lets the program end while it waits for news of a leader", async (t) => {
-    const polled = deferred();
+    const polled = Promise.withResolvers();
     const endpoints = [endpoint, await startProxy(t, { ...noStatus, "/v1/leader": polled.resolve })];
     const { child, exit } = run(t, `import { Client } from "coordd";
       await new Client({ endpoints: "${endpoints}" }).locks.query();
@@ -165,7 +165,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
   });
 
   test("steals only the hold that it has seen, even if its session has moved on", async (t) => {
-    const [seen, revoked] = [deferred(), deferred()];
+    const [seen, revoked] = [Promise.withResolvers(), Promise.withResolvers()];
     const holdBack = async (answer, _, request) => {
       const body = await json(request);
       seen.resolve(() => node.api(request.url.slice("/v1/".length), body).then(revoked.resolve));

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { deferred, startNode, unreachable } from "./cluster.mjs";
+import { startNode, unreachable } from "./cluster.mjs";
 
 const { connect, describe, startProxy, waiting } = await startNode();
 const shared = (length) => Array.from({ length }, () => "shared");
@@ -22,7 +22,7 @@ for (const [readers, together] of [[3, 3], [40, 32]]) {
 }
 
 test("a granted reader does not wait forever for an earlier one", async (t) => {
-  const delayed = deferred();
+  const delayed = Promise.withResolvers();
   const handlers = { "/v1/locks:lock": (_, forward) => (delete handlers["/v1/locks:lock"], delayed.resolve(forward)) };
   const { locks } = connect(t, { endpoints: await startProxy(t, handlers) });
   const first = locks.acquire("overtaken", { mode: "shared" });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ClientClosedError, CoorddError, OutcomeUnknownError, QueueClosedError, sendProgress } from "coordd";
-import { deferred, startNode } from "./cluster.mjs";
+import { startNode } from "./cluster.mjs";
 
 const { connect, startProxy, waiting } = await startNode();
 const range = (length) => Array.from({ length }, (_, i) => i);
@@ -37,7 +37,7 @@ describe("sendAll", { concurrency: 4, timeout: 240_000 }, () => {
   });
 
   test("neither a value nor an error waits for the next value", async (t) => {
-    const [queue, resume, closed] = [connect(t).queue("slow"), deferred(), deferred()];
+    const [queue, resume, closed] = [connect(t).queue("slow"), Promise.withResolvers(), Promise.withResolvers()];
     async function* bursts() {
       try {
         for (const burst of [[1], [2, 3, 4]]) {
@@ -129,7 +129,7 @@ describe("sendAll", { concurrency: 4, timeout: 240_000 }, () => {
   test("calls that share an error have separate counts", async (t) => {
     const [client, stop] = [connect(t), new AbortController()];
     const queue = client.queue("shared");
-    const stalled = { [Symbol.asyncIterator]: () => ({ next: () => deferred().promise }) };
+    const stalled = { [Symbol.asyncIterator]: () => ({ next: () => Promise.withResolvers().promise }) };
     function* aborting() {
       yield 1;
       stop.abort();

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ClientClosedError } from "coordd";
-import { deferred, startNode, vectors } from "./cluster.mjs";
+import { startNode, vectors } from "./cluster.mjs";
 
 const { api, connect, startProxy } = await startNode();
 const { keys, names } = vectors("shards");
@@ -22,7 +22,7 @@ async function own(name, count, shard, value) {
 
 /** Returns a client that gets these pages as lists, and a function that sends a response to its first watch. */
 async function script(t, ...pages) {
-  const stream = deferred();
+  const stream = Promise.withResolvers();
   const line = (fields) => `${JSON.stringify({ result: { revision: "1", ...fields } })}\n`;
   const endpoints = await startProxy(t, {
     "/v1/objects": (answer) => answer.end(JSON.stringify(pages.shift())),

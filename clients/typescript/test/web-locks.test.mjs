@@ -8,7 +8,7 @@ import { createRequire } from "node:module";
 import { describe, test } from "node:test";
 import { Worker } from "node:worker_threads";
 import { Client, ClientClosedError, HoldLostError, locks, UnavailableError } from "coordd";
-import { aborted, deferred, domException, shortTTL, startNode, unreachable, until } from "./cluster.mjs";
+import { aborted, domException, shortTTL, startNode, unreachable, until } from "./cluster.mjs";
 
 const { connect, api, run, endpoint } = await startNode();
 const require = createRequire(import.meta.url);
@@ -21,7 +21,7 @@ const queued = (name, count) => until(async () => (await lockInCluster(name))?.w
 
 /** Starts a request whose callback runs until `finish` is called or, unless it is stubborn, until the lock is lost. */
 function start(client, name, { stubborn, ...options } = {}) {
-  const [granted, finished] = [deferred(), deferred()];
+  const [granted, finished] = [Promise.withResolvers(), Promise.withResolvers()];
   const result = client.locks.request(name, options, (lock) => {
     granted.resolve(lock);
     return stubborn ? finished.promise : Promise.race([finished.promise, aborted(lock.signal)]);

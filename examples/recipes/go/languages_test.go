@@ -78,7 +78,7 @@ func prepareTypeScript(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tsc := filepath.Join(modules, "typescript/bin/tsc")
+	tsc := filepath.Join(modules, ".bin/tsc")
 	need(t, "Node.js, and `npm ci` in clients/typescript", "node", tsc, "--version")
 	dir := t.TempDir()
 	installed := filepath.Join(dir, "node_modules/coordd")

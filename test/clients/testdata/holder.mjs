@@ -18,12 +18,9 @@ async function plain(acquired, work) {
   await hold.release();
 }
 
-/** Does what `await using` does, which Node 20 lacks. */
 async function using(acquired, work) {
-  const hold = await acquired;
-  const dispose = hold[Symbol.asyncDispose];
+  await using hold = await acquired;
   await work(hold);
-  await dispose.call(hold);
 }
 
 const ways = {
