@@ -2,8 +2,8 @@
 
 GO ?= go
 
-# The Python that has pytest, mypy and flake8. Debian's packages install them for the one in /usr/bin.
-PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
+# The interpreter from which make creates bin/venv, the virtual environment for everything that runs the Python client.
+PYTHON ?= python3.15
 
 # Two test packages use SQLite. Linking the system's library, if there is one, saves a minute of compiling.
 # A -tags flag replaces the tags in GOFLAGS, so TESTTAGS repeats them.
@@ -198,30 +198,26 @@ race-other: ## the rest of race
 # Flags for `make screenshots` and `make bench-console`; test/console/doc.go has examples.
 CONSOLEFLAGS ?=
 
-# The versions of Python for `make test-python`: the oldest, Debian's, the newest, and a free-threaded build.
-PYTHONS ?= 3.9 3.11 3.15 3.14t
+# The version of the free-threaded Python for `make test-python`. conda-forge has no such build of 3.15 yet.
+FREETHREADED ?= 3.14
 
-# JAVA=1 adds Jedis, Spring and ShedLock to `make test-redis`. It needs JDK 17 and Maven.
+# JAVA=1 adds Jedis, Spring and ShedLock to `make test-redis`. It needs JDK 25 and Maven 3.10.
 JAVA ?=
 
 CONSOLETEST = $(GOTEST) ./test/console -tags chromium,$(TESTTAGS)
 
-test-clients: test-binaries clients/typescript/node_modules opentelemetry ## test the Python and TypeScript clients, including under faults
-	cd clients/python && $(OPENTELEMETRY) $(PYTHON) -m pytest -q
+test-clients: test-binaries clients/typescript/node_modules venv ## test the Python and TypeScript clients, including under faults
+	cd clients/python && python3 -m pytest -q
 	cd clients/typescript && npm test
 	$(GOTEST) ./test/clients ./examples/recipes/go -args -full
 
-# The tests mostly wait, so all versions run at once.
-test-python: test-binaries $(PYTHONS:%=bin/python-%/requirements.txt) ## test the Python client on PYTHONS='3.9 3.11 3.15 3.14t'
-	$(MAKE) -j $(PYTHONS:%=pytest-%)
+# test-clients runs the omitted tests, whose libraries need the GIL.
+test-python: test-binaries venv bin/python-$(FREETHREADED)t/requirements.txt ## test the Python client without the GIL, and with libraries that patch threads and clocks
+	cd clients/python && python3 -m pytest -q tests/libraries
+	cd clients/python && ../../bin/python-$(FREETHREADED)t/bin/python -m pytest -q -k 'not (gevent or greenlet or postgres)'
 
-# test-clients runs the omitted tests, whose libraries lack builds for some versions. Only one version runs tests/libraries.
-pytest-%:
-	cd clients/python && ../../bin/python-$*/bin/python -m pytest -q --show-capture=no -k 'not (gevent or greenlet or postgres)' \
-		tests/test_*.py $(if $(filter 3.11,$*),tests/libraries)
-
-test-hosts: test-binaries typescript test/hosts/testdata/node/node_modules ## test these clients in frameworks and behind proxies
-	$(GOTEST) -v ./test/hosts -args -full -python '$(PYTHON)'
+test-hosts: test-binaries venv typescript test/hosts/testdata/node/node_modules ## test these clients in frameworks and behind proxies
+	$(GOTEST) -v ./test/hosts -args -full
 
 # Without npm, the tests of the Node.js libraries report that these are missing.
 test-redis: ## run Redis client libraries against a cluster whose leader is killed
@@ -234,18 +230,18 @@ test-console: test/console/testdata/axe/node_modules ## test the console in head
 screenshots: ## update the pictures of the console in docs/images; takes three minutes
 	$(CONSOLETEST) -v -run TestScreenshots -args -images '$(CURDIR)/docs/images' $(CONSOLEFLAGS)
 
-test-packages: clients/typescript/node_modules ## install the packages in small machines, and run the manifests; needs root
+test-packages: venv clients/typescript/node_modules ## install the packages in small machines, and run the manifests; needs root
 	cd deploy && GOWORK=off $(GOTEST) -v -p 1 -parallel 12 ./install ./kubernetes -args -full
 	cd deploy && GOWORK=off $(GOTEST) ./packages
 
-test-kubernetes: control-plane typescript ## test the manifests and their manual against a real Kubernetes control plane; needs root
-	cd deploy && $(CONTROLPLANE) PYTHON='$(PYTHON)' GOWORK=off $(GOTEST) -v ./kubernetes -run TestControlPlane -args -control-plane
+test-kubernetes: control-plane venv typescript ## test the manifests and their manual against a real Kubernetes control plane; needs root
+	cd deploy && $(CONTROLPLANE) GOWORK=off $(GOTEST) -v ./kubernetes -run TestControlPlane -args -control-plane
 
 # The commit of the previous release; see test/compat/doc.go.
 RELEASE := b101c7f6
 
 # In 75 seconds, a mixed cluster meets each of these faults, is upgraded, and runs for another half minute.
-compat: clients/typescript/node_modules ## check that the previous release's programs and nodes, and all stored data, still work
+compat: venv clients/typescript/node_modules ## check that the previous release's programs and nodes, and all stored data, still work
 	$(GOTEST) ./test/compat -parallel 4 -args -full
 	$(GO) run ./test/jepsen-lite -release $(RELEASE) -seed 1 -duration 75s -faults 'process: *,network: leader alone'
 
@@ -292,8 +288,8 @@ crash: ## kill nodes at each critical point of their code, and restart them
 abuse: ## flood a cluster with connections, streams and waiting calls while other clients use it
 	$(GOTEST) -v ./test/e2e -run TestAttack -args -full
 
-drill: test-binaries typescript ## check that real nodes and clients keep working unattended; RUN=TestSlow selects drills
-	$(GOTEST) -v ./test/drill -parallel 5 -run '$(value RUN)' -args -full -engine $(ENGINE) -python '$(PYTHON)'
+drill: test-binaries venv typescript ## check that real nodes and clients keep working unattended; RUN=TestSlow selects drills
+	$(GOTEST) -v ./test/drill -parallel 5 -run '$(value RUN)' -args -full -engine $(ENGINE)
 
 fuzz: ## run all fuzz targets for a total of FUZZTIME=60 seconds
 	.ci/fuzz $(FUZZTIME)
@@ -320,10 +316,9 @@ lint: tool-golangci-lint tool-buf ## run gofmt, golangci-lint and buf
 	cd deploy && GOWORK=off ../bin/tools/golangci-lint run --build-tags '$(TESTTAGS)' ./...
 	cd api && ../bin/tools/buf lint
 
-lint-clients: typescript ## run the linters and type checkers for Python and TypeScript
-	cd clients/python && $(PYTHON) -m flake8 . ../../test/bench ../../test/clients ../../test/compat/samples ../../examples/recipes/python ../../deploy/install/testdata
-	cd clients/python && $(PYTHON) -m flake8 --extend-ignore D1 ../../test/drill ../../test/hosts/testdata/python
-	cd clients/python && $(PYTHON) -m mypy
+lint-clients: venv typescript ## run the linters and type checkers for Python and TypeScript
+	bin/venv/bin/ruff check clients/python deploy/install examples/recipes $(addprefix test/,bench clients compat drill hosts)
+	cd clients/python && python3 -m mypy
 	cd clients/typescript && npm run lint -- test/hosts test/bench test/compat/samples
 
 # clients/python/tests/test_derive.py does the same for the Python client, and TestSettingsPage for docs/settings.md.
@@ -347,14 +342,16 @@ BENCHFLAGS ?=
 
 bench: ## measure everything in about half an hour, and compare with other systems; results in bench-results/
 	if command -v npm >/dev/null; then $(MAKE) bench-libraries; fi
-	$(GO) run ./test/bench -out bench-results -python '$(PYTHON)' $(BENCHFLAGS)
+	if command -v $(PYTHON) >/dev/null; then $(MAKE) venv; fi
+	$(GO) run ./test/bench -out bench-results $(BENCHFLAGS)
 
 bench-quick: ## compare only Lock and Unlock with the locks of other systems
 	$(GO) run ./test/bench -parts pairs -settings local $(BENCHFLAGS)
 
 bench-fleet: ## check that 1,000 separate clients keep their locks through failovers, next to etcd
 	if command -v npm >/dev/null; then $(MAKE) typescript; fi
-	$(GO) run ./test/bench -fleet $(or $(FLEET),1000) -python '$(PYTHON)' $(BENCHFLAGS)
+	if command -v $(PYTHON) >/dev/null; then $(MAKE) venv; fi
+	$(GO) run ./test/bench -fleet $(or $(FLEET),1000) $(BENCHFLAGS)
 
 bench-scale: ## measure a million locks, snapshots, a restart, and 100,000 sessions
 	$(GO) run ./test/bench -scale
@@ -364,7 +361,7 @@ bench-console: ## measure how fast the console's pages load, and what an open pa
 
 # Prerequisites of the targets above.
 
-.PHONY: test-binaries typescript opentelemetry control-plane bench-libraries precompile-gate precompile-slow
+.PHONY: test-binaries typescript venv control-plane bench-libraries precompile-gate precompile-slow
 
 # All tests share these programs; see daemons.Build.
 test-system test-etcd test-etcd-installed test-clients test-hosts drill compat: export TEST_BINARIES = $(CURDIR)/bin/test
@@ -386,24 +383,26 @@ clients/typescript/dist/index.mjs: clients/typescript/node_modules $(wildcard $(
 
 bench-libraries: typescript test/redis/testdata/clients/node_modules
 
-# Debian lacks OpenTelemetry for Python. It is pure Python, so PYTHON can import it from a conda-forge environment.
-OPENTELEMETRY = PYTHONPATH='$(CURDIR)/bin/opentelemetry/lib/python3.11/site-packages'
-opentelemetry:
-	@if $(OPENTELEMETRY) $(PYTHON) -c 'import opentelemetry.sdk.trace' 2>/dev/null; then :; \
-	elif command -v micromamba >/dev/null; then \
-		micromamba create -q -y -p '$(CURDIR)/bin/opentelemetry' -c conda-forge python=3.11 opentelemetry-sdk; \
-	else \
-		echo "The tests of Python's spans cannot run: install opentelemetry-sdk for $(PYTHON), or install micromamba so that make can fetch it." >&2; \
-		[ -z "$$CI" ]; \
-	fi
+# The tests run the python3 in PATH. To run one without make, activate the environment first.
+test-clients test-python test-hosts test-packages test-kubernetes compat drill lint-clients bench bench-fleet: export PATH := $(CURDIR)/bin/venv/bin:$(PATH)
 
-bin/python-%/requirements.txt: clients/python/tests/libraries/requirements.txt
+PIPINSTALL := -m pip install -q --disable-pip-version-check
+
+# The copy of the requirements marks an environment as complete.
+venv: bin/venv/requirements.txt
+bin/venv/requirements.txt: test/requirements.txt
 	rm -rf $(@D)
-	@if python$* -c '' 2>/dev/null; then python$* -m venv $(@D); \
-	elif command -v micromamba >/dev/null; then micromamba create -q -y --no-pyc -p '$(CURDIR)/$(@D)' --override-channels -c conda-forge \
-		$(if $(filter %t,$*),python-freethreading=$(*:t=),python=$*) pip; \
-	else echo "Install python$*, or install micromamba so that make can fetch it, or choose other versions with PYTHONS." >&2; exit 1; fi
-	$(@D)/bin/python -m pip install -q --no-compile --disable-pip-version-check -r $<
+	$(PYTHON) -m venv $(@D)
+	$(@D)/bin/python $(PIPINSTALL) -r $<
+	cp $< $@
+
+bin/python-%t/requirements.txt: test/requirements.txt
+	rm -rf $(@D)
+	@if python$*t -c '' 2>/dev/null; then python$*t -m venv $(@D); \
+	elif command -v micromamba >/dev/null; then \
+		micromamba create -q -y --no-pyc -p '$(CURDIR)/$(@D)' --override-channels -c conda-forge python-freethreading=$* pip; \
+	else echo "Install python$*t, or install micromamba so that make can fetch it, or choose another version with FREETHREADED." >&2; exit 1; fi
+	$(@D)/bin/python $(PIPINSTALL) -c $< pytest opentelemetry-sdk
 	cp $< $@
 
 # Debian lacks the Kubernetes servers. Without micromamba, the tests look in PATH and report what is missing.

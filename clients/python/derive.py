@@ -14,7 +14,6 @@ _REPLACEMENTS = {
     r"\bAn `asyncio\.": "A `threading.",
     r"\b(async|await) ": "",
     r"\b__a(enter|exit|iter)__": r"__\1__",
-    r"\bAsyncGenerator\[(.*), None\]": r"Generator[\1, None, None]",
     r"\bAsync(Client|ExitStack|Generator|Iterator)": r"\1",
     r"\bpush_async_callback": "callback",
     r"(T \| )?Awaitable\[T\]": "T",

@@ -12,8 +12,8 @@ import (
 	"coordd.dev/internal/testenv/markdown"
 )
 
-// python is the one that the Debian packages of mypy, pytest and flit belong to.
-const python = "/usr/bin/python3"
+// python has the packages of test/requirements.txt, because make puts bin/venv first in PATH.
+const python = "python3"
 
 // People install the clients in an empty directory, as docs/install.md says. The first
 // programs of docs/python.md and docs/typescript.md then take a lock.
@@ -21,13 +21,13 @@ func TestInstallClients(t *testing.T) {
 	t.Parallel()
 	needFull(t)
 	if exec.Command(python, "-c", "import ensurepip, flit_core, mypy, pip, pytest").Run() != nil {
-		need(t, "the Debian packages flit, mypy, python3-pip, python3-pytest and python3-venv")
+		need(t, "flit_core, mypy and pytest: run make venv, and activate bin/venv")
 	}
 	if _, err := exec.LookPath("npm"); err != nil {
 		need(t, "Node.js and npm")
 	}
 	dist, git := t.TempDir(), gitServer(t)
-	environ := []string{startNode(t, programs(t)), "PATH=" + programs(t) + ":/usr/bin:" + os.Getenv("PATH"), "PYTHONPATH="}
+	environ := []string{startNode(t, programs(t)), "PATH=" + programs(t) + ":" + os.Getenv("PATH"), "PYTHONPATH="}
 	build := packagesCommand(t) + "-version v1.2.0-rc.1 -only wheel,npm -out "
 	pythonVersion, npmVersion := "1.2.0rc1", "1.2.0-rc.1"
 	if strings.Contains(shell(t, ".", nil, build+dist), "v1.2.0-rc.1.dirty") {
@@ -98,8 +98,8 @@ func useWheel(t *testing.T, dir string, environ []string, version string) {
 	const installed = ".venv/bin/python"
 	const describe = `import coordd, importlib.metadata as m
 d = m.metadata("coordd")
-print(coordd.__version__, d["Requires-Python"], m.requires("coordd"), "import coordd" in d.get_payload())`
-	wantLastLine(t, command(t, dir, environ, installed, "-c", describe), version+" >=3.9 None True")
+print(coordd.__version__, d["Requires-Python"], m.requires("coordd"), "import coordd" in d["Description"])`
+	wantLastLine(t, command(t, dir, environ, installed, "-c", describe), version+" >=3.15 None True")
 
 	write(t, dir, "first.py", markdown.Read(t, "../../docs/python.md").First(t, "python"))
 	wantToken(t, command(t, dir, environ, installed, "first.py"))
@@ -108,7 +108,7 @@ print(coordd.__version__, d["Requires-Python"], m.requires("coordd"), "import co
 	command(t, dir, environ, python, "-m", "mypy", "--strict", "--python-executable", installed, "first.py", "typed.py")
 	wantToken(t, command(t, dir, environ, installed, "typed.py"))
 
-	// The fixture must start a node of its own. pytest comes from the system, because there may be no package index.
+	// The fixture must start a node of its own. pytest comes from bin/venv, because there may be no package index.
 	write(t, dir, "test_fixture.py", read(t, "testdata/fixture.py"))
 	shell(t, dir, environ, "unset COORD_ENDPOINTS; PYTHONPATH=$(echo .venv/lib/python3*/site-packages) "+python+" -m pytest")
 }

@@ -2,7 +2,6 @@ package kubernetes
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/tls"
@@ -45,15 +44,13 @@ func TestControlPlane(t *testing.T) {
 	}
 	requirePrograms(t)
 	require(t, "micromamba, so that make can fetch it", "etcd", "kube-apiserver", "kube-scheduler", "kube-controller-manager", "kubectl")
-	require(t, "the Debian packages python3, nodejs and redis-tools", python(), "node", "redis-cli")
+	require(t, "Python 3.15, Node.js 26 and the Debian package redis-tools", "python3", "node", "redis-cli")
 	programs := t.TempDir()
 	for _, pkg := range []string{"./cmd/coordd", "./cmd/coordctl", "deploy/kubernetes/testdata/lock.go"} {
 		goBuild(t, programs, pkg, "CGO_ENABLED=0")
 	}
 	isolate(t, programs)
 }
-
-func python() string { return cmp.Or(os.Getenv("PYTHON"), "python3") }
 
 // A controlPlane is an administrator's client for one namespace.
 type controlPlane struct {

@@ -120,7 +120,7 @@ func (r *reader) clients(overrides ...string) map[string]*exec.Cmd {
 	}
 	return map[string]*exec.Cmd{
 		"Go":     command(r.path("bin/lock")),
-		"Python": command(python(), "-c", "import coordd\nwith coordd.Client().lock('shop/python'): print('OK')"),
+		"Python": command("python3", "-c", "import coordd\nwith coordd.Client().lock('shop/python'): print('OK')"),
 		"TypeScript": command("node", "-e", "require(process.argv[1]).locks.request('shop/typescript', () => console.log('OK'))",
 			repository(r.t, "clients/typescript")),
 		"coordctl":  command(r.path("bin/coordctl"), patience, "lock", "shop/coordctl", "--", "echo", "OK"),

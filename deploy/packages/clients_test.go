@@ -44,9 +44,9 @@ func TestClientVersions(t *testing.T) {
 
 // Python leaves the versions as they are, and sorts them as Go does.
 func TestPythonVersionsSort(t *testing.T) {
-	const python = "/usr/bin/python3"
+	const python = "python3"
 	if exec.Command(python, "-c", "import packaging").Run() != nil {
-		need(t, python+" with python3-packaging")
+		need(t, "the Python package packaging: run make venv, and activate bin/venv")
 	}
 	var versions []string
 	for _, v := range clientVersions {

@@ -11,8 +11,8 @@
 //     programs alongside the Go client.
 //
 // The tests require the -full flag. By default, they test the Python and TypeScript clients; use
-// -driver 'COMMAND' to test another client. $PYTHON selects the interpreter. If a required program is
-// missing, the test is skipped. When $CI is set, it fails instead.
+// -driver 'COMMAND' to test another client. If a required program is missing, the test is skipped.
+// When $CI is set, it fails instead.
 //
 // # Drivers
 //

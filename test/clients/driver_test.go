@@ -30,15 +30,14 @@ type language struct {
 	missing func() error // nil if the driver can run
 }
 
-// python is the interpreter that $PYTHON names, or else that of the system.
-const python = `env PYTHONPATH=clients/python/src "${PYTHON:-$(command -v /usr/bin/python3 || echo python3)}"`
+const python = "env PYTHONPATH=clients/python/src python3"
 
 // starting has a token for each driver that has not written its first result. Interpreters need much processor time to start,
 // which the drivers that hold leases would lack if all started at once.
 var starting = make(chan struct{}, 2)
 
 var (
-	missingPython = probe(python+" -c 'import coordd'", "install Python 3.9 or later")
+	missingPython = probe(python+" -c 'import coordd'", "install Python 3.15 or later")
 	missingNode   = probe("node --version && test -f clients/typescript/dist/index.js",
 		"install Node.js 26 and npm, and run make test-clients")
 

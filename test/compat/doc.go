@@ -11,7 +11,7 @@
 // The Python and TypeScript samples in the release's manual must run against the current clients and nodes.
 // samples_test.go lists the code blocks. The samples directory supplies the definitions that the samples omit,
 // including a stub for PostgreSQL. The Django, FastAPI and Celery samples require those frameworks, but no server or
-// broker. $PYTHON selects the interpreter.
+// broker. `make compat` installs them in bin/venv.
 //
 // If you deliberately break something that these tests check, add an upgrade step to the changelog. Then exempt only
 // that change in the test, with a comment that names the step.

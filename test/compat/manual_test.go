@@ -1,7 +1,6 @@
 package compat
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -84,7 +83,7 @@ func readPrograms(t *testing.T, tree string) (programs []program) {
 func (p program) write(t *testing.T, dir, name string) []string {
 	if p.python {
 		writeFile(t, filepath.Join(dir, name+".py"), []byte(p.text))
-		return []string{cmp.Or(os.Getenv("PYTHON"), "/usr/bin/python3"), "-B", "-u", name + ".py"}
+		return []string{"python3", "-B", "-u", name + ".py"}
 	}
 	writeFile(t, filepath.Join(dir, name+".ts"), []byte(p.text))
 	return []string{"node", "dist/" + name + ".js"}
@@ -126,7 +125,7 @@ func TestSamples(t *testing.T) {
 			cmd.Dir, cmd.Env = dir, env
 			out, err := cmd.CombinedOutput()
 			if missing := missingFramework.FindSubmatch(out); missing != nil {
-				testenv.Missing(t, "this sample needs the Debian package python3-%s", missing[1])
+				testenv.Missing(t, "this sample needs %s: run make venv, and activate bin/venv", missing[1])
 			}
 			if err != nil || !regexp.MustCompile(p.prints).Match(out) {
 				t.Errorf("the sample exited with %v, and must print %s:\n%s", err, p.prints, out)
@@ -155,11 +154,14 @@ func TestRecipes(t *testing.T) {
 }
 
 // useCurrentPrograms edits the source tree old so that its tests use the coordd in TEST_BINARIES without rebuilding it,
-// and the compiler and interpreter that the current clients require.
+// and the interpreter, linter and compiler of the current clients.
 func useCurrentPrograms(t *testing.T, old string) {
 	const recipes = "examples/recipes/go/languages_test.go"
 	texts, err := overlay.Apply(old, []overlay.Edit{
 		{File: "test/daemons/testing.go", Old: "return out, buildTo(ctx, pkg, out)\n", New: "return out, nil\n"},
+		{File: recipes, Old: `"/usr/bin/python3"`, New: `"python3"`},
+		{File: recipes, Old: `"import mypy, flake8"`, New: `"import mypy"`},
+		{File: recipes, Old: `"flake8", "--max-line-length=120", "--per-file-ignores=recipes.py:D103"`, New: `"ruff", "check", "--select=E,F,W", "--line-length=120"`},
 		{File: recipes, Old: `"typescript/bin/tsc"`, New: `".bin/tsc"`},
 		{File: recipes, Old: `"--typeRoots"`, New: `"--types", "node", "--typeRoots"`},
 	})

@@ -28,7 +28,7 @@ type identityDrill struct {
 
 func TestIdentity(t *testing.T) {
 	skipUnlessFull(t)
-	testenv.Needs(t, *python, "node")
+	testenv.Needs(t, "python3", "node")
 	t.Parallel()
 	s := newSite(t)
 	startIdentityDrill(s, "--client-cert-auth", "--trusted-ca-file", s.path("ca.pem")).run(*expiries)
@@ -36,7 +36,7 @@ func TestIdentity(t *testing.T) {
 
 func TestIdentityBehindNginx(t *testing.T) {
 	skipUnlessFull(t)
-	testenv.Needs(t, *python, "node")
+	testenv.Needs(t, "python3", "node")
 	runBesideIdentity(t)
 	s := newSite(t)
 	s.startProxy()

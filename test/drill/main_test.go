@@ -12,7 +12,6 @@ var (
 	full     = flag.Bool("full", false, "run the drills")
 	engine   = flag.String("engine", "raft", "the `engine` of TestOperations and TestIdentity: raft or etcd")
 	expiries = flag.Int("expiries", 30, "the `number` of token lifetimes in TestIdentity; at least 3")
-	python   = flag.String("python", "python3", "the Python `interpreter`")
 )
 
 func TestMain(m *testing.M) {

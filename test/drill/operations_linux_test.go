@@ -23,7 +23,7 @@ const (
 
 func TestOperations(t *testing.T) {
 	skipUnlessFull(t)
-	testenv.Needs(t, *python, "node")
+	testenv.Needs(t, "python3", "node")
 	runBesideIdentity(t)
 	old, _ := daemons.BuildRelease(t, oldRelease)
 	w := &workload{site: newSite(t)}

@@ -56,8 +56,8 @@ func (s *site) startPrograms(principal, cluster string) (programs []*program) {
 		library: true, holds: []string{"leader", "job"}, queues: []string{"work", "deliveries"},
 		prints: []string{"^standby elected", "^observe .*ROUND", "^owners .*ROUND", "^watch .*ROUND"},
 	}
-	start("threads", s.httpAddr, r, *python, "-B", "testdata/threads.py", "PREFIX")
-	start("asyncio", s.httpAddr, r, *python, "-B", "testdata/tasks.py", "PREFIX")
+	start("threads", s.httpAddr, r, "python3", "-B", "testdata/threads.py", "PREFIX")
+	start("asyncio", s.httpAddr, r, "python3", "-B", "testdata/tasks.py", "PREFIX")
 	start("typescript", s.httpAddr, r, "node", "--expose-gc", "testdata/app.mjs", "PREFIX")
 	r.holds, r.queues = append(r.holds, "shard"), append(r.queues, "all")
 	start("go", s.grpcAddrs, r, daemons.BuildForTest(s.t, "coordd.dev/test/drill/testdata/app"), "PREFIX")

@@ -61,7 +61,7 @@ func TestSlow(t *testing.T) {
 
 // rerunWithDelays runs the current test again in new namespaces.
 func rerunWithDelays(t *testing.T, delays latency.Config) {
-	testenv.Needs(t, *python, "node")
+	testenv.Needs(t, "python3", "node")
 	if err := latency.Check(); err != nil {
 		testenv.Missing(t, "%v", err)
 	}
@@ -70,7 +70,7 @@ func rerunWithDelays(t *testing.T, delays latency.Config) {
 	self, err := os.Executable()
 	testenv.Must(t, err)
 	delays.Dir = t.TempDir()
-	cmd := latency.Command(t.Context(), delays, self, "-test.v", "-test.run", "^"+t.Name()+"$", "-full", "-python", *python)
+	cmd := latency.Command(t.Context(), delays, self, "-test.v", "-test.run", "^"+t.Name()+"$", "-full")
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + delays.Dir, binariesVariable + "=" + binaries}
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
 	testenv.Must(t, cmd.Run())
@@ -155,7 +155,7 @@ func (c *slowCluster) lockWithAllClients(t *testing.T) client.Token {
 	defer programs.Wait()
 	for name, args := range map[string][]string{
 		"coordctl":   {c.coordctl, "--timeout", "2m", "lock", "coordctl", "--", "true"},
-		"Python":     {*python, "-B", "-c", "import coordd\nwith coordd.Client().lock('python', timeout=120): pass"},
+		"Python":     {"python3", "-B", "-c", "import coordd\nwith coordd.Client().lock('python', timeout=120): pass"},
 		"TypeScript": {"node", "-e", "require('../../clients/typescript').locks.request('typescript', { timeout: 120000 }, () => {})"},
 	} {
 		programs.Go(func() {

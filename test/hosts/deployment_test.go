@@ -99,8 +99,8 @@ func (d *deployment) start(jobs int) *daemons.Process {
 	checkout, err := filepath.Abs(root)
 	testenv.Must(d.t, err)
 	d.started++
-	replica := newProcess(d.t, d.dir, strconv.Itoa(d.started), `"$PYTHON" -B "$ROOT/test/hosts/testdata/python/worker.py" `+d.args,
-		"ROOT="+checkout, "PYTHON="+*python, "PYTHONPATH="+checkout+"/clients/python/src",
+	replica := newProcess(d.t, d.dir, strconv.Itoa(d.started), `python3 -B "$ROOT/test/hosts/testdata/python/worker.py" `+d.args,
+		"ROOT="+checkout, "PYTHONPATH="+checkout+"/clients/python/src",
 		"COORD_ENDPOINTS="+d.cluster.Target(), "QUEUE="+d.t.Name(), "TTL="+d.ttl)
 	testenv.Must(d.t, replica.Start())
 	d.awaitJobs(replica, jobs)

@@ -22,5 +22,6 @@
 // In each test, all hosts run concurrently against one cluster. Once you have run `make test-hosts`, you can
 // quickly test a subset:
 //
+//	. bin/venv/bin/activate
 //	go test -trimpath ./test/hosts -v -run TestHosts -args -full -hosts 'gevent|nginx' -duration 0
 package hosts

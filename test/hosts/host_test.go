@@ -48,7 +48,7 @@ func newHost(t *testing.T, c *cluster, s spec) *host {
 	}
 	env := []string{
 		"RUNNING=" + h.running(), "COORD_ENDPOINTS=" + c.endpoints(t, h.dir, s.proxy),
-		"PYTHON=" + *python, "PYTHONPATH=" + checkout + "/clients/python/src", "PYTHONDONTWRITEBYTECODE=",
+		"PYTHONPATH=" + checkout + "/clients/python/src", "PYTHONDONTWRITEBYTECODE=",
 	}
 	if s.serve == goServer {
 		env = append(env, "GO_SERVER="+daemons.BuildForTest(t, "coordd.dev/test/hosts/testdata/goserver", s.edits...))

@@ -23,7 +23,6 @@ var (
 	full     = flag.Bool("full", false, "run the tests with real hosts")
 	only     = flag.String("hosts", "", "run only the hosts whose names match this regular `expression`")
 	duration = flag.Duration("duration", time.Minute, "least time for which the hosts get requests")
-	python   = flag.String("python", "/usr/bin/python3", "the Python that has the frameworks")
 )
 
 const root = "../.."
@@ -40,9 +39,9 @@ type spec struct {
 }
 
 const (
-	gunicorn = `env DJANGO_SETTINGS_MODULE=settings "$PYTHON" -m gunicorn views -b 127.0.0.1:$PORT --timeout 600 --graceful-timeout 120 `
-	uvicorn  = `"$PYTHON" -m uvicorn --host 127.0.0.1 --port $PORT --no-access-log `
-	celery   = `"$PYTHON" -m celery -A tasks worker -n $PORT@localhost -Q $PORT -c 8 --prefetch-multiplier 1 --without-mingle --without-gossip`
+	gunicorn = `env DJANGO_SETTINGS_MODULE=settings python3 -m gunicorn views -b 127.0.0.1:$PORT --timeout 600 --graceful-timeout 120 `
+	uvicorn  = `python3 -m uvicorn --host 127.0.0.1 --port $PORT --no-access-log `
+	celery   = `python3 -m celery -A tasks worker -n $PORT@localhost -Q $PORT -c 8 --prefetch-multiplier 1 --without-mingle --without-gossip`
 	esbuild  = `node_modules/esbuild/bin/esbuild server.mjs --bundle --platform=node --outfile=server.cjs `
 	vitest   = `node node_modules/vitest/vitest.mjs run --no-cache --no-color --testTimeout 0 --hookTimeout 0`
 	goServer = `"$GO_SERVER"`
@@ -56,8 +55,8 @@ var specs = []spec{
 	{name: "fastapi-sync", serve: uvicorn + "fastapi_sync:app"},
 	{name: "fastapi-async", serve: uvicorn + "fastapi_async:app"},
 	{name: "celery", serve: celery},
-	{name: "multiprocessing-fork", serve: `"$PYTHON" pool.py fork`},
-	{name: "multiprocessing-spawn", serve: `"$PYTHON" pool.py spawn`},
+	{name: "multiprocessing-fork", serve: `python3 pool.py fork`},
+	{name: "multiprocessing-spawn", serve: `python3 pool.py spawn`},
 	{name: "node-esm", serve: "node server.mjs"},
 	{name: "node-commonjs", prepare: esbuild + "--external:coordd", serve: "node server.cjs"},
 	{name: "node-bundle", prepare: esbuild + "--minify && rm -r node_modules", serve: "node server.cjs"},
@@ -72,8 +71,8 @@ var specs = []spec{
 // newHosts prepares the hosts that the -hosts flag selects.
 func newHosts(t *testing.T, c *cluster, specs []spec) (hosts []*host) {
 	const imports = "import gunicorn, gevent, django, fastapi, uvicorn, celery, redis"
-	if out, err := exec.CommandContext(t.Context(), *python, "-c", imports).CombinedOutput(); err != nil {
-		testenv.Missing(t, "%s: %v; CONTRIBUTING.md says what to install\n%s", *python, err, out)
+	if out, err := exec.CommandContext(t.Context(), "python3", "-c", imports).CombinedOutput(); err != nil {
+		testenv.Missing(t, "import the frameworks: %v; run make venv, and activate bin/venv\n%s", err, out)
 	}
 	selected, err := regexp.Compile(*only)
 	testenv.Must(t, err)

@@ -25,7 +25,7 @@ def missing():
     if not programs():
         return "PostgreSQL is not installed: apt-get install postgresql"
     if not importlib.util.find_spec("psycopg2"):
-        return "psycopg2 is not installed: apt-get install python3-psycopg2"
+        return "psycopg2 is not installed; see CONTRIBUTING.md"
     return ""
 
 

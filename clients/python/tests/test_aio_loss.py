@@ -1,7 +1,6 @@
 """What a task sees when it loses a hold. A loss cancels nothing, unless the program asks for it with `wait_for`."""
 
 import asyncio
-import sys
 
 import pytest
 
@@ -117,7 +116,7 @@ async def test_wait_for_cancels_and_waits_for_the_cleanup(aclient, name, lost, s
             await inner.wait_for(work())
             pytest.fail("the work continues")
     assert steps == ["cleaned up"]
-    assert sys.version_info < (3, 11) or asyncio.current_task().cancelling() == 0
+    assert asyncio.current_task().cancelling() == 0
 
 
 @pytest.mark.parametrize("end", ["lost", "released"])

@@ -117,7 +117,7 @@ def test_exit_leaves_a_hold_to_a_daemon_thread(start, operator, name, method):
 def test_a_forked_child_has_its_own_holds_and_leaves_those_of_its_parent(start, operator, name):
     assert_ends_quietly(start("""
         import warnings
-        warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns of a fork with threads
+        warnings.simplefilter("ignore", DeprecationWarning)  # Python warns of a fork with threads
         lock = client.lock(name)
         try:
             with lock as hold:

@@ -165,7 +165,7 @@ async def test_the_progress_survives_a_timeout_that_has_no_cause(aclient, operat
         try:
             await sending
         except asyncio.CancelledError:
-            raise asyncio.TimeoutError  # as asyncio.timeout does in Python 3.11.2
+            raise TimeoutError  # as some timeout libraries do
 
 
 @in_event_loop

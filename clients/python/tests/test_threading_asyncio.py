@@ -3,7 +3,6 @@
 import asyncio
 import inspect
 import queue
-import sys
 
 import pytest
 
@@ -29,8 +28,7 @@ async def test_a1_methods_that_never_wait(aclient, name):
 
 @in_event_loop
 async def test_a2_the_state_of_a_barrier(aclient, name):
-    if sys.version_info >= (3, 11):
-        assert (asyncio.Barrier(2).n_waiting, asyncio.Barrier(2).broken) == (0, False)
+    assert (asyncio.Barrier(2).n_waiting, asyncio.Barrier(2).broken) == (0, False)
     barrier = aclient.barrier(name, 2)
     assert (await barrier.n_waiting(), await barrier.broken()) == (0, False)
 
@@ -60,7 +58,7 @@ def test_a4_several_event_loops(aclient, name):
         for _ in range(2):
             try:
                 asyncio.run(wait_briefly(standard))
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 pass
 
     for _ in range(2):

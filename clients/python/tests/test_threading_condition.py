@@ -222,8 +222,7 @@ def test_c19_notify_all_wakes_all(both):
 
 
 def test_c22_locked(both):
-    if not hasattr(condition := both.Condition(), "locked"):
-        return  # threading has it since Python 3.14
+    condition = both.Condition()
     assert not condition.locked()
     with condition:
         assert condition.locked()

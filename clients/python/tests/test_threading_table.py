@@ -91,7 +91,7 @@ def test_every_public_name_has_a_row_and_exists_unless_it_is_absent(kind, argume
 def test_every_name_of_asyncio_exists_or_is_listed_as_absent(kind, arguments, aclient, name):
     counterpart = getattr(aclient, kind.lower())(name, *arguments)
     listed = verdicts()
-    for attribute in public_names(getattr(asyncio, kind, object)):  # Barrier is new in Python 3.11
+    for attribute in public_names(getattr(asyncio, kind)):
         assert (attribute in dir(counterpart)) == (listed.get(f"asyncio.{kind}.{attribute}") != "absent"), attribute
 
 

@@ -1,6 +1,6 @@
 """Code that must pass mypy. It is never run."""
 
-from contextlib import closing
+from contextlib import aclosing, closing
 
 import coordd
 
@@ -11,8 +11,7 @@ def close_streams(client: coordd.Client) -> None:
     closing(client.shards("a", 1).observe())
 
 
-async def close_async_streams(client: coordd.AsyncClient) -> None:
-    """Call the method that `contextlib.aclosing` needs, because Python 3.9 lacks that function."""
-    await client.map("a").watch().aclose()
-    await client.election("a").observe().aclose()
-    await client.shards("a", 1).observe().aclose()
+def close_async_streams(client: coordd.AsyncClient) -> None:
+    aclosing(client.map("a").watch())
+    aclosing(client.election("a").observe())
+    aclosing(client.shards("a", 1).observe())

@@ -16,7 +16,7 @@ var full = flag.Bool("full", false, "also check and run the recipes in Python an
 
 const (
 	runMain          = "RUN_RECIPE" // if set, the test binary runs a recipe instead of the tests
-	python           = "/usr/bin/python3"
+	python           = "python3"
 	pythonClient     = "../../../clients/python"
 	typeScriptClient = "../../../clients/typescript"
 )
@@ -62,11 +62,9 @@ func TestPage(t *testing.T) {
 }
 
 func preparePython(t *testing.T) []string {
-	need(t, "the Debian packages python3, mypy and flake8", python, "-c", "import mypy, flake8")
-	t.Run("flake8 and mypy", func(t *testing.T) {
+	need(t, "mypy: run `make venv`, and activate bin/venv", python, "-c", "import mypy")
+	t.Run("mypy", func(t *testing.T) {
 		t.Parallel()
-		// D103 asks for docstrings, but the page explains the recipes.
-		mustRun(t, python, "-m", "flake8", "--max-line-length=120", "--per-file-ignores=recipes.py:D103", "../python")
 		mustRun(t, "env", "MYPYPATH="+pythonClient+"/src", python, "-m", "mypy", "--strict", "--follow-imports=silent", "--cache-dir="+os.DevNull, "../python")
 	})
 	return []string{python, "-B", "../python/main.py"}

@@ -7,7 +7,7 @@ In the root of the repository:
 
 import contextlib
 import sys
-from typing import Callable
+from collections.abc import Callable
 
 import coordd
 import recipes

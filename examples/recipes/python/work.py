@@ -1,7 +1,5 @@
 """A placeholder for a real program's work."""
 
-from __future__ import annotations
-
 import select
 import sys
 

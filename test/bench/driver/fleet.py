@@ -1,7 +1,5 @@
 """A worker of the fleet benchmark, with one Python client per thread; ../fleet/doc.go describes the protocol."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import logging

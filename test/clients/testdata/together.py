@@ -3,7 +3,7 @@
 import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from typing import Callable, Optional
+from collections.abc import Callable
 
 import coordd
 
@@ -51,7 +51,7 @@ def flight(key: str, callers: int) -> object:
         return list(threads.map(call, range(callers)))
 
 
-def routes(keys: list[str], owner_of: Callable[[int], Optional[coordd.Holder]]) -> list[str]:
+def routes(keys: list[str], owner_of: Callable[[int], coordd.Holder | None]) -> list[str]:
     """Return the shard of each key with its owner."""
     owners = [(shard, owner_of(shard)) for shard in map(shards.of, keys)]
     return [f"{shard} {owner.value} {owner.token}" if owner else str(shard) for shard, owner in owners]

@@ -12,7 +12,7 @@ import coordd
 class Cursor(sqlite3.Cursor):
     """A cursor that accepts the placeholders of psycopg."""
 
-    def execute(self, statement: str, parameters: Any = ()) -> "Cursor":
+    def execute(self, statement: str, parameters: Any = ()) -> Cursor:
         """Run a statement."""
         return super().execute(statement.replace("%s", "?"), parameters)
 

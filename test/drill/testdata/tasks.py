@@ -6,7 +6,7 @@ import signal
 import sys
 import tracemalloc
 from functools import partial
-from typing import AsyncIterable
+from collections.abc import AsyncIterable
 
 import coordd
 from coordd import aio

@@ -7,7 +7,7 @@ import sys
 import threading
 import traceback
 import tracemalloc
-from typing import Callable, Iterable
+from collections.abc import Callable, Iterable
 
 import coordd
 

@@ -1,7 +1,5 @@
 """Exceptions raised by coordd. Invalid arguments raise the standard ValueError or TypeError instead."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from .holder import Holder, Waiter

@@ -9,8 +9,6 @@ before writing or that change several rows.
 Only exclusive holds have a fencing token. For shared locks and semaphore permits, the token is 0.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Mapping
@@ -34,7 +32,7 @@ class Cursor(Protocol):
 
     @property
     def rowcount(self) -> int:
-        """Return the number of rows that the last statement changed, or -1 if it is not known."""
+        """The number of rows that the last statement changed, or -1 if it is not known."""
 
     def execute(self, statement: Any, parameters: Any = ..., /) -> object:
         """Execute a statement."""

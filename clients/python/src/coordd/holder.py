@@ -1,7 +1,5 @@
 """Descriptions of the clients that hold or wait for an object."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,15 +1,12 @@
 """Reports how many items a failed `Queue.send_all` has sent."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import NamedTuple
 
 _ATTRIBUTE = "_coordd_send_progress"
 
-# These can replace a CancelledError without naming it as their cause: when a cancelled task is awaited before
-# Python 3.11, in `asyncio.timeout` before 3.11.3, and in timeout libraries.
-_REPLACEMENTS = (asyncio.CancelledError, asyncio.TimeoutError, TimeoutError)
+# Timeout libraries can replace a CancelledError with these, without naming it as their cause.
+_REPLACEMENTS = (asyncio.CancelledError, TimeoutError)
 
 
 class SendProgress(NamedTuple):

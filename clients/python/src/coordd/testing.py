@@ -1,7 +1,5 @@
 """Runs a real coordd node for tests. With pytest, use the fixtures in `coordd.pytest_plugin` instead."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Checks the arguments of the program, and turns them into fields of the API."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import math

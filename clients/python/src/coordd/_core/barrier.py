@@ -11,8 +11,6 @@ The first result that is stored in the once decides the round. Everybody who see
 themselves, so the barrier does not depend on any one process.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math
@@ -55,7 +53,7 @@ class Arrival:
 
     @property
     def index(self) -> int:
-        """Return the number of the party in its round."""
+        """The number of the party in its round."""
         return int(self.permit.answer["slots"][0]) if self.permit else -1
 
 

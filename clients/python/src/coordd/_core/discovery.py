@@ -1,7 +1,5 @@
 """Chooses a new client's first node, and checks that its endpoints belong to one cluster (rule K28)."""
 
-from __future__ import annotations
-
 import math
 from itertools import combinations
 

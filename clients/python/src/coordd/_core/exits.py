@@ -1,7 +1,5 @@
 """Calls functions at the end of the process, also in a child of `multiprocessing`, which may skip `atexit`."""
 
-from __future__ import annotations
-
 import atexit
 import multiprocessing
 import os

@@ -6,8 +6,6 @@ without a result, the remaining callers retry. A caller also retries if it might
 finished, because the result could be stale.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import contextvars

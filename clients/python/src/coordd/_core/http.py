@@ -1,7 +1,5 @@
 """As much of HTTP/1.1 as the client needs. `http.client` can only block its thread."""
 
-from __future__ import annotations
-
 import _thread
 import contextlib
 import functools
@@ -50,7 +48,7 @@ class Connection:
         self.fileno = self._socket.fileno()
         self.readable = native.new_poll()
         self.readable.register(self.fileno, native.READ)
-        self._closing = _thread.RLock()  # type: ignore[attr-defined]
+        self._closing = _thread.RLock()
         self._tls: ssl.SSLObject | None = None
         self._received = bytearray()
         self._body = bytearray()

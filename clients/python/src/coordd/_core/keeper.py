@@ -1,7 +1,5 @@
 """The client's own thread."""
 
-from __future__ import annotations
-
 import contextlib
 import heapq
 import itertools

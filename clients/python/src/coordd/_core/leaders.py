@@ -1,7 +1,5 @@
 """Learns of a new leader from a follower, because a leader that vanishes closes no connection (rule K19)."""
 
-from __future__ import annotations
-
 import secrets
 
 from .nodes import Nodes

@@ -1,18 +1,14 @@
 """The local queue of calls that wait for the same thing (rule K9)."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from ..errors import Refused
 from . import native
 from .nodes import FIRST_PAUSE, LONGEST_PAUSE
 from .waiting import Deadline, Flag, Stopped, Turns, sleep, within
-
-T = TypeVar("T")
 
 _MAX_READERS = 32  # each needs a session and a connection while it waits in the cluster
 
@@ -62,13 +58,13 @@ class Line(Turns):
         self.parked = Flag()  # the cluster has parked one of the calls
         self._readers: set[Flag] = set()  # that have passed on their turn; each flag is set when its call ends
 
-    async def alone(self, work: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
+    async def alone[T](self, work: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
         """Do the work after the earlier readers' calls have ended, or at the deadline. Call it within `run`."""
         for reader in list(self._readers):
             await reader.wait(deadline.left())
         return await work()
 
-    async def read(
+    async def read[T](
         self, work: Callable[[Callable[[], None]], Coroutine[Any, Any, T]], deadline: Deadline, extras: ExtraReaders
     ) -> T:
         """Do a reader's work, which gets a function that passes on its turn. Call it within `run`."""

@@ -1,7 +1,5 @@
 """The calls of a map, and its watch (rules K15 and K17). Keys and values are passed as the API has them."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass
 from typing import Any, Literal

@@ -1,7 +1,5 @@
 """Converts values to and from the JSON of the API."""
 
-from __future__ import annotations
-
 import base64
 import json
 from typing import Any

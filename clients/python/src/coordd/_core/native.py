@@ -4,8 +4,6 @@ Under gevent, the program's greenlets wait cooperatively. The client's own threa
 greenlet that computes keeps its holds. gevent may patch the program after this import, as with `gunicorn --preload`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

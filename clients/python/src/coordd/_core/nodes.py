@@ -1,7 +1,5 @@
 """Sends a request to the nodes until one gives a final answer (rules K2, K3 and K18)."""
 
-from __future__ import annotations
-
 import functools
 import json
 import math

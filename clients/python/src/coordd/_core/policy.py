@@ -1,18 +1,13 @@
 """The error policy of workers, leader loops and watches (rule K24)."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from ..errors import Refused, Unavailable
 from .calls import Calls
 from .events import Throttle
 from .nodes import FIRST_PAUSE, LONGEST_PAUSE
 from .waiting import sleep
-
-T = TypeVar("T")
 
 
 class Action(enum.Enum):
@@ -48,7 +43,7 @@ class Retrier:
         self._established = False
         self._reports = Throttle()
 
-    async def run(
+    async def run[T](
         self, calls: Calls, attempt: Callable[[], Awaitable[T]], reopen: Callable[[], None] | None = None
     ) -> T:
         """Retry until the attempt succeeds or the policy says to stop. `reopen` discards state after a loss."""

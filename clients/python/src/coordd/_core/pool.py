@@ -1,7 +1,5 @@
 """The addresses of one endpoint, and the connections to them (rules K2 and K25)."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import math

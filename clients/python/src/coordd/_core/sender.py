@@ -4,8 +4,6 @@ The caller reads and encodes the items, and appends them to a bounded buffer. Th
 of that buffer, so an item is sent even while the iterator blocks.
 """
 
-from __future__ import annotations
-
 from itertools import accumulate, islice
 
 from ..errors import Error, OutcomeUnknown, Refused

@@ -1,10 +1,7 @@
 """Finds and follows the owners of a set of shards (rules K22 and K23)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
-from typing import Optional
 
 from ..errors import Refused
 from ..holder import Holder
@@ -51,7 +48,7 @@ class ShardSet:
                           "count, or stop all workers and delete the semaphore with this name", reason="MISMATCH")
 
 
-class OwnersWatch(Watch[list[Optional[Holder]]]):
+class OwnersWatch(Watch[list[Holder | None]]):
     """Reports the owners of all shards."""
 
     def __init__(self, shards: ShardSet) -> None:

@@ -3,8 +3,6 @@
 Exporters may block, so only the program's threads use this module.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Keeps a second node connected, so that a renewal needs no TLS handshake after a failure (rule K29)."""
 
-from __future__ import annotations
-
 from .nodes import Node, Nodes
 from .settings import Settings
 from .waiting import Deadline, Flag, jitter, sleep

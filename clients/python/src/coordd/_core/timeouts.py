@@ -4,8 +4,6 @@ Timeouts start short, so that the client soon leaves a dead node. They grow with
 slow network only delays calls.
 """
 
-from __future__ import annotations
-
 import math
 
 from . import native

@@ -1,18 +1,14 @@
 """Deadlines, and the ways in which the client's coroutines wait."""
 
-from __future__ import annotations
-
 import inspect
 import math
 import secrets
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from itertools import islice
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from . import native
-
-T = TypeVar("T")
 
 
 def jitter(seconds: float, spread: float = 0.25) -> float:
@@ -103,7 +99,7 @@ class Wait:
         self.until = until
         self.flags = flags
 
-    def __await__(self) -> Generator[Wait, None, None]:
+    def __await__(self) -> Generator[Wait]:
         """Hand the wait to whoever runs the coroutine."""
         yield self
 
@@ -143,7 +139,7 @@ class Stopped(Exception):
 
 
 @types.coroutine
-def within(work: Coroutine[Any, Any, T], seconds: float, *stops: Flag) -> Generator[Wait, None, T]:
+def within[T](work: Coroutine[Any, Any, T], seconds: float, *stops: Flag) -> Generator[Wait, None, T]:
     """Return the result of work. Close it and raise Stopped if it waits after that many seconds, or after a stop.
 
     The work first sees what has arrived in time, and its own flags, so that it can tell an unknown outcome.
@@ -180,7 +176,7 @@ async def sleep(seconds: float) -> None:
     await Flag().wait(seconds)
 
 
-class Job(Generic[T]):
+class Job[T]:
     """A coroutine with its result. One thread at a time advances it."""
 
     _value: T
@@ -243,7 +239,7 @@ class Turns:
         self._tickets: list[Flag] = []
         self._waiting: set[Flag] = set()  # the tickets that may need a wake-up
 
-    async def run(self, work: Callable[[], Awaitable[T]], deadline: Deadline | None = None) -> T:
+    async def run[T](self, work: Callable[[], Awaitable[T]], deadline: Deadline | None = None) -> T:
         """Do the work when it is the caller's turn, or at the deadline."""
         ticket = Flag()
         try:

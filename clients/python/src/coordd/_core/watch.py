@@ -1,9 +1,6 @@
 """Follows the changes of objects (rule K15)."""
 
-from __future__ import annotations
-
 import abc
-from typing import Generic, Optional, TypeVar
 from urllib.parse import urlencode
 
 from ..errors import Refused
@@ -15,12 +12,10 @@ from .nodes import FIRST_PAUSE, Request, fault_of
 from .policy import Retrier
 from .waiting import Stopped, within
 
-T = TypeVar("T")
-
 _SILENCE_LIMIT = 8.0  # seconds; a node sends its revision every 5 s
 
 
-class Watch(abc.ABC, Generic[T]):
+class Watch[T](abc.ABC):
     """Turns a stream of changes into events. The stream is read only while the program waits for an event."""
 
     def __init__(self, what: str, **query: str) -> None:
@@ -91,7 +86,7 @@ class Watch(abc.ABC, Generic[T]):
         return response
 
 
-class LeaderWatch(Watch[Optional[Holder]]):
+class LeaderWatch(Watch[Holder | None]):
     """Reports the leader of an election, or None for a vacancy."""
 
     def __init__(self, name: str) -> None:

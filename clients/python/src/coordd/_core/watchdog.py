@@ -1,7 +1,5 @@
 """Ends the process before a lost hold can pass to another client, unless the program releases the hold first."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Events, barriers and limiters for tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from .._core import arguments, barrier, operations

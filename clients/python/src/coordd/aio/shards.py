@@ -1,7 +1,5 @@
 """Shard routing for tasks."""
 
-from __future__ import annotations
-
 import contextlib
 import operator
 import zlib
@@ -43,7 +41,7 @@ class Shards:
             raise ValueError(f"shard is {shard}, but must be between 0 and {self.n - 1}")
         return await run(self._runner, lambda calls: self._shards.owner(calls, int(shard)))
 
-    async def observe(self) -> AsyncGenerator[list[Holder | None], None]:
+    async def observe(self) -> AsyncGenerator[list[Holder | None]]:
         """Yield the list of shard owners, then a new list when owners change. Unassigned shards are None.
 
         The iterator reconnects after outages. If the consumer falls far behind, the iterator skips to the current

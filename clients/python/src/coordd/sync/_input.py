@@ -1,7 +1,5 @@
 """Reads the input of a bulk send in the caller's thread."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterable, Iterable
 
 from .._core.waiting import Flag
