@@ -34,7 +34,7 @@ func buildJava(t *testing.T) jvm {
 	testenv.Must(t, err)
 	sources, err := filepath.Glob(programs + "/java/*.java")
 	testenv.Must(t, err)
-	mustRun(t, append([]string{"javac", "-Xlint:all", "-Werror", "-cp", string(jars), "-d", dir}, sources...)...)
+	mustRun(t, append([]string{"javac", "--release", "25", "-Xlint:all", "-Werror", "-cp", string(jars), "-d", dir}, sources...)...)
 	return jvm{classPath: dir + string(os.PathListSeparator) + string(jars)}
 }
 

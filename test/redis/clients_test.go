@@ -15,7 +15,7 @@ import (
 
 var (
 	full = flag.Bool("full", false, "also run the tests with real processes and client libraries")
-	java = flag.Bool("java", false, "with -full, also test the Java libraries; requires JDK 17 or later and Maven")
+	java = flag.Bool("java", false, "with -full, also test the Java libraries; requires JDK 25 and Maven 3.10")
 )
 
 // keyPrefix begins the name of any lock that a Java library might use, because ShedLock adds it to every key.

@@ -10,7 +10,7 @@
 // # Java
 //
 // The -java flag adds Jedis, Spring's RedisLockRegistry and ShedLock to TestClients. CI does not set it. The test
-// then requires JDK 17 or later and Maven, which downloads the libraries:
+// then requires JDK 25 and Maven 3.10, which downloads the libraries:
 //
 //	make test-redis JAVA=1
 //
@@ -18,8 +18,8 @@
 //
 //	library                          version in the test                        also, with Lettuce 6.6.0
 //	Jedis                            8.0.2
-//	spring-integration-redis         7.2.1, with Lettuce 7.8.0 and with Jedis   6.5.10
-//	shedlock-provider-redis-spring   7.10.1, with Lettuce 7.8.0 and with Jedis  6.7.0
+//	spring-integration-redis         7.2.1, with Lettuce 7.9.0 and with Jedis   6.5.10
+//	shedlock-provider-redis-spring   7.10.1, with Lettuce 7.9.0 and with Jedis  6.7.0
 //
 // To try another release, change its version in testdata/clients/java/pom.xml.
 package redis

@@ -1,7 +1,6 @@
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
-import java.util.Scanner;
 import org.springframework.core.NestedExceptionUtils;
 
 /**
@@ -9,21 +8,19 @@ import org.springframework.core.NestedExceptionUtils;
  * clients_programs_test.go describes the other arguments, the input and the output.
  */
 final class Main {
-    public static void main(String[] args) throws InterruptedException {
+    static void main(String[] args) throws InterruptedException {
         List<String> words = List.of(args[0].split(" "));
         List<String> options = words.subList(1, words.size());
         var target = new Target(args[1], Integer.parseInt(args[2]), args[3], Duration.ofMillis(Long.parseLong(args[4])));
-        Locker locker = switch (words.get(0)) {
+        Locker locker = switch (words.getFirst()) {
             case "Jedis" -> new JedisLocker(target);
             case "Spring" -> new SpringLocker(target, options);
             case "ShedLock" -> new ShedLockLocker(target, options);
-            default -> throw new IllegalArgumentException("unknown library " + words.get(0));
+            default -> throw new IllegalArgumentException("unknown library " + words.getFirst());
         };
 
-        try (var input = new Scanner(System.in)) {
-            while (input.hasNextLine()) {
-                System.out.println(answer(locker, input.nextLine()));
-            }
+        for (String step; (step = IO.readln()) != null; ) {
+            IO.println(answer(locker, step));
         }
         System.exit(0); // The libraries' threads would keep the JVM running.
     }

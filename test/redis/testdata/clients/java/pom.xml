@@ -5,12 +5,12 @@
   <artifactId>redis-lockers</artifactId>
   <version>0</version>
 
-  <!-- test/redis/doc.go lists these versions. Lettuce has the version that Spring Data Redis is built with. -->
+  <!-- test/redis/doc.go lists these versions. -->
   <properties>
     <jedis.version>8.0.2</jedis.version>
-    <lettuce.version>7.8.0.RELEASE</lettuce.version>
+    <lettuce.version>7.9.0.RELEASE</lettuce.version>
     <shedlock.version>7.10.1</shedlock.version>
-    <slf4j.version>2.0.17</slf4j.version>
+    <slf4j.version>2.0.20</slf4j.version>
     <spring-integration.version>7.2.1</spring-integration.version>
   </properties>
 
@@ -51,7 +51,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>
