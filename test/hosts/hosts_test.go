@@ -39,8 +39,8 @@ type spec struct {
 }
 
 const (
-	gunicorn = `env DJANGO_SETTINGS_MODULE=settings python3 -m gunicorn views -b 127.0.0.1:$PORT --timeout 600 --graceful-timeout 120 `
-	uvicorn  = `python3 -m uvicorn --host 127.0.0.1 --port $PORT --no-access-log `
+	gunicorn = `env DJANGO_SETTINGS_MODULE=settings python3 -m gunicorn views -b 127.0.0.1:$PORT --no-control-socket --timeout 600 --graceful-timeout 120 `
+	uvicorn  = `python3 run_uvicorn.py --host 127.0.0.1 --port $PORT --no-access-log `
 	celery   = `python3 -m celery -A tasks worker -n $PORT@localhost -Q $PORT -c 8 --prefetch-multiplier 1 --without-mingle --without-gossip`
 	esbuild  = `node_modules/esbuild/bin/esbuild server.mjs --bundle --platform=node --outfile=server.cjs `
 	vitest   = `node node_modules/vitest/vitest.mjs run --no-cache --no-color --testTimeout 0 --hookTimeout 0`
@@ -51,7 +51,8 @@ var specs = []spec{
 	{name: "gunicorn-sync-preload", serve: gunicorn + "--workers 8 --preload"},
 	{name: "gunicorn-threads", serve: gunicorn + "--threads 8"},
 	{name: "gunicorn-gevent", serve: gunicorn + "-k gevent"},
-	{name: "gunicorn-gevent-preload", serve: gunicorn + "-k gevent --workers 2 --preload"},
+	{name: "gunicorn-gevent-preload", serve: gunicorn + "-k gevent --workers 2 --preload -c patch_late.py"},
+	{name: "gunicorn-gevent-patched-preload", serve: gunicorn + "-k gevent --preload -c patch_early.py"},
 	{name: "fastapi-sync", serve: uvicorn + "fastapi_sync:app"},
 	{name: "fastapi-async", serve: uvicorn + "fastapi_async:app"},
 	{name: "celery", serve: celery},
