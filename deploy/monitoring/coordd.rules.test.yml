@@ -270,7 +270,7 @@ tests:
           - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: critical}
             exp_annotations:
               summary: 'The disk on coordd node n1:7602 is almost full'
-              description: 'The data file system on n1:7602 has only 4.9% free. The node will exit if it cannot write its log.'
+              description: 'The data file system on n1:7602 has only 4.9% free. When the disk is full, the node stops replicating and serving clients until there is space.'
               runbook: 'docs/monitoring.md#coordddiskalmostfull'
 
   # The certificate of "below" is valid for another 14 days after the last evaluation.

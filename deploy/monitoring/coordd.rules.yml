@@ -103,7 +103,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The disk on coordd node {{ $labels.instance }} is almost full'
-          description: 'The data file system on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. The node will exit if it cannot write its log.'
+          description: 'The data file system on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. When the disk is full, the node stops replicating and serving clients until there is space.'
           runbook: docs/monitoring.md#coordddiskalmostfull
 
       - alert: CoorddBackupOld

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"coordd.dev/internal/diskspace"
 )
 
 // machineFacts describe a node's host. Facts that the operating system does not provide are omitted.
@@ -29,10 +31,8 @@ func describeMachine(dataDir string) machineFacts {
 	if unix.Uname(&name) == nil {
 		f.Kernel = strings.Join([]string{unix.ByteSliceToString(name.Sysname[:]), unix.ByteSliceToString(name.Release[:]), unix.ByteSliceToString(name.Machine[:])}, " ")
 	}
-	var disk unix.Statfs_t
-	if unix.Statfs(dataDir, &disk) == nil {
-		block := uint64(disk.Bsize)
-		f.Disk = map[string]uint64{"size": disk.Blocks * block, "free": disk.Bavail * block, "free_inodes": disk.Ffree}
+	if disk := diskspace.Of(dataDir); disk.Size > 0 {
+		f.Disk = map[string]uint64{"size": uint64(disk.Size), "free": uint64(disk.Free), "free_inodes": disk.FreeInodes}
 	}
 	var files unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"coordd.dev/internal/diskspace"
 	"coordd.dev/internal/operror"
 	"coordd.dev/internal/server/capacity"
 )
@@ -18,12 +19,8 @@ const logRoom = 256 << 20
 // diskSpace returns the free space and total size, in bytes, of the file system that contains dir. Both are 0
 // if they are unknown.
 func diskSpace(dir string) (available, size int64) {
-	var disk syscall.Statfs_t
-	if syscall.Statfs(dir, &disk) != nil {
-		return 0, 0
-	}
-	block := int64(disk.Bsize)
-	return int64(disk.Bavail) * block, int64(disk.Blocks) * block
+	s := diskspace.Of(dir)
+	return s.Free, s.Size
 }
 
 // A diskOf is the file system that holds a directory.

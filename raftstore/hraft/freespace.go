@@ -4,8 +4,8 @@ package hraft
 
 import (
 	"math"
-	"os"
-	"syscall"
+
+	"coordd.dev/internal/diskspace"
 )
 
 const (
@@ -21,15 +21,10 @@ const (
 // freeSpace returns how many bytes this process can still write to the file system of dir, or math.MaxInt64
 // if that is unknown.
 func freeSpace(dir string) int64 {
-	var fs syscall.Statfs_t
-	if syscall.Statfs(dir, &fs) != nil || fs.Blocks == 0 {
-		return math.MaxInt64
+	if s := diskspace.Of(dir); s.Size > 0 {
+		return s.Free
 	}
-	blocks := int64(fs.Bavail)
-	if os.Geteuid() == 0 { // root may use the reserved blocks
-		blocks = int64(fs.Bfree)
-	}
-	return blocks * int64(fs.Bsize)
+	return math.MaxInt64
 }
 
 // MakeRoom implements [BoundedStore].
