@@ -81,28 +81,26 @@ func (a *httpServer) close() error {
 }
 
 // adminHandler serves /livez, /readyz, /metrics and the JSON API under /v1/. If --pprof is set, it also serves Go's
-// profiles. The access argument is used only if --metrics-auth is set.
+// profiles.
 //
 // /livez and /readyz follow the Kubernetes conventions. A process is alive if it responds at all. A stricter
 // liveness check would make a supervisor restart nodes whose problems a restart cannot fix.
-func (c *Config) adminHandler(h *health, access *access, metrics, api http.Handler) http.Handler {
+func (c *Config) adminHandler(h *health, access *access, metrics *metricsHandler, api http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/v1/", whenServing(h, api))
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, "ok\n") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { readyz(w, r, h.checks()) })
-	diagnostics := func(path string, handler http.HandlerFunc) {
-		if c.MetricsAuth {
-			handler = access.requireClusterRead(handler).ServeHTTP
-		}
-		mux.Handle("GET "+path, handler)
+	if c.MetricsAuth {
+		mux.Handle("GET /metrics", access.requireClusterRead(access.filterNames(metrics)))
+	} else {
+		mux.Handle("GET /metrics", access.filterNames(metrics))
 	}
-	diagnostics("/metrics", metrics.ServeHTTP)
 	if c.Pprof {
-		diagnostics("/debug/pprof/", pprof.Index)
-		diagnostics("/debug/pprof/cmdline", pprof.Cmdline)
-		diagnostics("/debug/pprof/profile", pprof.Profile)
-		diagnostics("/debug/pprof/symbol", pprof.Symbol)
-		diagnostics("/debug/pprof/trace", pprof.Trace)
+		for path, handler := range map[string]http.HandlerFunc{
+			"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
+		} {
+			mux.Handle("GET /debug/pprof/"+path, access.requireClusterRead(handler))
+		}
 	}
 	return mux
 }

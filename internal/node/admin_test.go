@@ -21,7 +21,7 @@ func TestAdminPort(t *testing.T) {
 	api := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, "served\n") })
 	ask := func(path string) (int, string) {
 		w := httptest.NewRecorder()
-		new(Config).adminHandler(h, nil, http.NotFoundHandler(), api).ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, http.NoBody))
+		new(Config).adminHandler(h, new(access), new(metricsHandler), api).ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, http.NoBody))
 		return w.Code, w.Body.String()
 	}
 	expect := func(path string, code int, body string) {
@@ -64,7 +64,7 @@ func TestAdminPort(t *testing.T) {
 	expect("/debug/pprof/", 404, "404 page not found\n")
 
 	w := httptest.NewRecorder()
-	(&Config{Pprof: true}).adminHandler(h, nil, http.NotFoundHandler(), api).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/debug/pprof/", http.NoBody))
+	(&Config{Pprof: true}).adminHandler(h, new(access), new(metricsHandler), api).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/debug/pprof/", http.NoBody))
 	if w.Code != 200 {
 		t.Errorf("pprof answered %d", w.Code)
 	}

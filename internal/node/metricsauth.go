@@ -6,18 +6,63 @@ import (
 	"strings"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/rights"
 )
 
-// requireClusterRead implements --metrics-auth. It does not use the server's admission control, because
-// metrics must also be available while the node has no server.
-func (a *access) requireClusterRead(next http.Handler) http.Handler {
+// This file applies the credentials file to /metrics and /debug/pprof. It does not use the server's admission control,
+// because both must also be available while the node has no server.
+
+// filterNames serves the metrics to every caller, with only the names that the caller may see. Credentials that match
+// no principal are treated as none, so that the scraper's alerts keep working.
+func (a *access) filterNames(metrics *metricsHandler) http.Handler {
+	if a.rights == nil {
+		return metrics
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		const hint = "; --metrics-auth requires a token or certificate with the read permission on cluster\n"
 		id, err := a.authenticate(r)
-		entry := audit.Entry{Principal: id.Principal, Workload: id.Workload, Address: hostOf(r.RemoteAddr), Method: r.Pattern}
+		if err != nil && r.Header.Get("Authorization") != "" { // the response reveals whether a token is valid
+			entry := auditEntry(r, id)
+			entry.Decision, entry.Reason = audit.Unauthenticated, err.Error()
+			a.audit.Record(entry)
+		}
+		if err != nil {
+			id = rights.Identity{}
+		}
+		metrics.showing(a.namesFor(id.Principal)).ServeHTTP(w, r)
+	})
+}
+
+// namesFor returns the filter for a principal, or for an unknown caller if principal is empty. The read permission on
+// the cluster covers all names in the metrics, except for channels that a deny rule hides.
+func (a *access) namesFor(principal string) nameFilter {
+	readsCluster, _ := a.rights.Authorize(principal, rights.Read, rights.Resource{Kind: rights.Cluster})
+	return func(label, name string) bool {
+		switch label {
+		case labelChannel:
+			channel := rights.Resource{Kind: rights.Kind(core.Channel), Name: name}
+			readsChannel, _ := a.rights.Authorize(principal, rights.Read, channel)
+			return readsChannel || readsCluster && !a.rights.Denies(principal, rights.Read, channel)
+		case labelClient:
+			client := quota.Client(name)
+			return readsCluster || client == quota.Cluster || principal != "" && client.Principal() == principal
+		}
+		return principal != "" // Status shows the issuers to every principal
+	}
+}
+
+// requireClusterRead rejects callers without the read permission on the cluster, if there is a credentials file.
+func (a *access) requireClusterRead(next http.Handler) http.Handler {
+	if a.rights == nil {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		const hint = "; this path requires a token or certificate with the read permission on cluster\n"
+		id, err := a.authenticate(r)
+		entry := auditEntry(r, id)
 		if err != nil {
 			entry.Decision, entry.Reason = audit.Unauthenticated, err.Error()
 			a.audit.Record(entry)
@@ -43,6 +88,10 @@ func (a *access) requireClusterRead(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+func auditEntry(r *http.Request, id rights.Identity) audit.Entry {
+	return audit.Entry{Principal: id.Principal, Workload: id.Workload, Address: hostOf(r.RemoteAddr), Method: r.Pattern}
 }
 
 // authenticate identifies the sender of a request. As in the API, a token takes precedence over a certificate.

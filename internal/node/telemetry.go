@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"os"
 	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	promexporter "go.opentelemetry.io/otel/exporters/prometheus"
@@ -36,7 +34,7 @@ type exporter struct {
 	tracers    trace.TracerProvider
 	meters     *sdkmetric.MeterProvider
 	propagator propagation.TextMapPropagator
-	metrics    http.Handler // serves the metrics to Prometheus
+	metrics    *metricsHandler
 	refusals   *telemetry.Refusals
 	stops      []func(context.Context) error
 }
@@ -104,7 +102,7 @@ func (t *exporter) openMetrics(ctx context.Context, res *resource.Resource) erro
 	t.meters = sdkmetric.NewMeterProvider(options...)
 	t.stops = append(t.stops, t.meters.Shutdown)
 	t.refusals = telemetry.NewRefusals(t.meters)
-	t.metrics = promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry})
+	t.metrics = newMetricsHandler(registry)
 	return nil
 }
 

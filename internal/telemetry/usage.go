@@ -7,8 +7,8 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// The values of keyClient and keyChannel are user-chosen names, so they are redacted in debug output. Package
-// internal/server/redact does the redaction, and hard-codes these two keys.
+// The values of keyClient and keyChannel are user-chosen names, so they are redacted in debug output and hidden from
+// scrapers without permission. Packages internal/server/redact and internal/node do that, and hard-code these two keys.
 const (
 	keyClient   = attribute.Key("client")
 	keyResource = attribute.Key("resource")

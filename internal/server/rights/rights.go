@@ -168,6 +168,12 @@ func (r *Rights) HasPrincipal(principal string) bool {
 	return ok
 }
 
+// Denies reports whether a deny rule forbids a verb on a resource, as opposed to no rule allowing it.
+func (r *Rights) Denies(principal string, v Verb, on Resource) bool {
+	by, _ := r.policy().decide(principal, v, on)
+	return by.denies()
+}
+
 // Readable returns the prefixes and object names that appear in a principal's rules and that it may read. They
 // are sorted by name, and none contains another. An exact name in a rule for all kinds is returned once per kind.
 // The argument most limits the number of results.
