@@ -107,6 +107,24 @@ tests:
               description: 'Scheduled backups on n1:7602 have been failing for 15 minutes. Run "coordctl status" to see the error.'
               runbook: 'docs/monitoring.md#coorddbackupfails'
 
+  # The file is fixed after three minutes.
+  - name: CoorddFileRejected
+    interval: 1m
+    input_series:
+      - {series: 'coord_file_rejected{job="coordd", cluster="prod", instance="n1:7602", coord_file="credentials"}', values: '0 1x2 0'}
+      - {series: 'coord_file_rejected{job="coordd", cluster="prod", instance="below:7602", coord_file="credentials"}', values: '0x4'}
+    alert_rule_test:
+      - {alertname: CoorddFileRejected, eval_time: 0m, exp_alerts: []}
+      - alertname: CoorddFileRejected
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {cluster: prod, coord_file: credentials, instance: "n1:7602", job: coordd, severity: warning}
+            exp_annotations:
+              summary: 'coordd node n1:7602 has rejected a changed credentials file'
+              description: 'The change is not in effect on n1:7602, and the node may be unable to restart. Its log and "coordd check" say what to fix.'
+              runbook: 'docs/monitoring.md#coorddfilerejected'
+      - {alertname: CoorddFileRejected, eval_time: 4m, exp_alerts: []}
+
   # Node "below" comes back after almost five minutes.
   - name: CoorddNodeDown
     interval: 1m

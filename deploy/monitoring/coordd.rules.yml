@@ -152,6 +152,16 @@ groups:
           description: '{{ if eq $value 0.0 }}The node has no keys, so it cannot verify tokens from this issuer{{ else }}The keys were last fetched {{ $value | humanizeDuration }} ago{{ end }}. Run "coordctl status" to see the error.'
           runbook: docs/monitoring.md#coorddissuerkeysold
 
+      # The node waits ten seconds before it reports a file.
+      - alert: CoorddFileRejected
+        expr: coord_file_rejected == 1
+        for: 0s
+        labels: {severity: warning}
+        annotations:
+          summary: 'coordd node {{ $labels.instance }} has rejected a changed {{ $labels.coord_file }} file'
+          description: 'The change is not in effect on {{ $labels.instance }}, and the node may be unable to restart. Its log and "coordd check" say what to fix.'
+          runbook: docs/monitoring.md#coorddfilerejected
+
       - alert: CoorddRefusals
         expr: increase(coord_refusals_total[10m]) > 10
         for: 5m

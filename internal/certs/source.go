@@ -46,6 +46,7 @@ type Source struct {
 	infos   fileInfos // metadata of the files last read, even if they were unusable
 	current loaded    // the last usable content
 	retryAt time.Time // when to reread unusable files even if they are unchanged; zero if the files are usable
+	err     error     // why the files are unusable
 }
 
 // retryInterval is the minimum time between attempts to load the same unusable files.
@@ -136,6 +137,15 @@ func (s *Source) Validity() Validity { return *s.validity.Load() }
 
 // Reload picks up changed files without waiting for the next handshake.
 func (s *Source) Reload() { s.load() }
+
+// Rejection picks up changed files, and returns an error if they are unusable, so that their previous content is still
+// in use.
+func (s *Source) Rejection() error {
+	s.load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.err
+}
 
 func (f Files) check(l loaded) error {
 	if f.Host == "" {
@@ -230,7 +240,7 @@ func (s *Source) read(logFailure bool) {
 	if err == nil && s.files.check(s.current) == nil {
 		level, err = slog.LevelError, s.files.check(l)
 	}
-	if err != nil {
+	if s.err = err; err != nil {
 		s.retryAt = time.Now().Add(retryInterval)
 		if logFailure {
 			s.logger.Log(context.Background(), level, "cannot reload certificates; continuing to use the previous certificates", "err", err)

@@ -26,7 +26,7 @@ type access struct {
 	audit  *audit.Log
 	keys   *oidc.Keyring
 
-	stopReloading func() // stops the goroutine that waits for SIGHUP
+	stopReloading func() // stops watchFiles
 }
 
 // openAccess reads the credentials file and opens the audit log. From then on, SIGHUP reopens the audit log, so
@@ -51,16 +51,9 @@ func (n *Node) openAccess() (*access, error) {
 		}
 	}
 	n.rights = a.rights
-	a.stopReloading = inBackground(context.Background(), func(ctx context.Context) {
-		for {
-			select {
-			case <-n.hangups:
-				n.reload(a.audit)
-			case <-ctx.Done():
-				return
-			}
-		}
-	})
+	files := n.reloadedFiles()
+	n.checkFiles(files) // so that the first scrape has the metric
+	a.stopReloading = inBackground(context.Background(), func(ctx context.Context) { n.watchFiles(ctx, files, a.audit) })
 	return a, nil
 }
 

@@ -13,7 +13,7 @@ import (
 
 // details returns what this node reports about itself to coordctl status and the console.
 func (n *Node) details() *coordv1.MemberDetails {
-	d := &coordv1.MemberDetails{Memory: n.memory.Load()}
+	d := &coordv1.MemberDetails{Memory: n.memory.Load(), RejectedFiles: n.rejectedFiles()}
 	for port, source := range n.tls.sources() {
 		v := source.Validity()
 		d.Certificates = append(d.Certificates, &coordv1.CertificateStatus{

@@ -1,14 +1,35 @@
 package node
 
 import (
+	"context"
 	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
 	"coordd.dev/internal/server/audit"
 )
+
+// watchFiles checks the files periodically, and handles each SIGHUP, until ctx is cancelled.
+func (n *Node) watchFiles(ctx context.Context, files []*reloadedFile, log *audit.Log) {
+	var due <-chan time.Time
+	if len(files) > 0 {
+		due = time.After(fileCheckInterval)
+	}
+	for {
+		select {
+		case <-due:
+			n.checkFiles(files)
+			due = time.After(fileCheckInterval)
+		case <-n.hangups:
+			n.reload(log)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
 
 // reload handles SIGHUP. It reopens the audit log even if the settings are invalid, because the log file may
 // have been rotated.
@@ -30,6 +51,7 @@ type settingsSource struct {
 	level   *slog.LevelVar // the node's log level
 
 	warnings []string // warnings about the settings at startup
+	rejected error    // why the last reload failed; used only by watchFiles
 }
 
 // newSettingsSource records which flags were set on the command line. Call it before mergeSettings sets other flags.
@@ -41,7 +63,7 @@ func newSettingsSource(flags *pflag.FlagSet, environ []string) *settingsSource {
 
 func (s *settingsSource) reload(logger *slog.Logger) {
 	cfg, changed, err := s.read()
-	if err != nil {
+	if s.rejected = err; err != nil {
 		logger.Error("SIGHUP: the configuration is invalid; keeping the current settings", "err", strings.ReplaceAll(err.Error(), "\n", "; "))
 		return
 	}
@@ -53,6 +75,14 @@ func (s *settingsSource) reload(logger *slog.Logger) {
 	if len(changed) > 0 {
 		logger.Warn("SIGHUP: some changed settings need a restart of this node", "settings", strings.Join(changed, ","))
 	}
+}
+
+// rejection returns an error if the last reload failed and the settings are still invalid. It applies nothing.
+func (s *settingsSource) rejection() error {
+	if s.rejected != nil {
+		_, _, s.rejected = s.read()
+	}
+	return s.rejected
 }
 
 // read returns the current settings. It also lists the settings that have changed since startup but

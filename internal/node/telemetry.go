@@ -147,7 +147,7 @@ func logTelemetryErrors(logger *slog.Logger) {
 // metricState returns the values of the node's own metrics. It must not wait for other nodes. It is called for
 // every collection, including those during startup and shutdown.
 func (n *Node) metricState() telemetry.NodeState {
-	s := telemetry.NodeState{Ready: n.health.ready() == nil, IssuerKeys: make(map[string]time.Time)}
+	s := telemetry.NodeState{Ready: n.health.ready() == nil, IssuerKeys: make(map[string]time.Time), RejectedFiles: n.fileRejections()}
 	for _, issuer := range n.issuers() {
 		s.IssuerKeys[issuer.Name] = issuer.Fetched
 	}

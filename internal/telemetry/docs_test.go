@@ -54,7 +54,10 @@ func recordAll(t *testing.T) metricdata.ResourceMetrics {
 	s.RecordApply(0)
 	NewRedis(mp).RecordCommand(RedisCommandNamed("set"), RedisOK, 0)
 	NewNode(mp, func() NodeState {
-		return NodeState{EtcdMember: "e1", Certificates: []Certificate{{Port: ClientPort}}, IssuerKeys: map[string]time.Time{"k8s": {}}}
+		return NodeState{
+			EtcdMember: "e1", Certificates: []Certificate{{Port: ClientPort}}, IssuerKeys: map[string]time.Time{"k8s": {}},
+			RejectedFiles: map[string]bool{ConfigFile.String(): true},
+		}
 	})
 	var all metricdata.ResourceMetrics
 	if err := reader.Collect(t.Context(), &all); err != nil {
@@ -118,6 +121,7 @@ func TestDocumentedAttributes(t *testing.T) {
 	for key, want := range map[attribute.Key][]string{
 		keyKind: names(numKinds), keyMode: names(modes), keyOutcome: names(outcomes), keyEnd: names(ends),
 		keyLimit: names(limits), keyPort: names(ports), keyCommand: names(redisCommands), keyResult: names(redisResults),
+		keyFile: names(files),
 	} {
 		_, row, _ := strings.Cut(string(data), "\n| `"+string(key)+"` |")
 		row, _, _ = strings.Cut(row, "\n")

@@ -36,6 +36,26 @@ type NodeState struct {
 
 	Certificates []Certificate
 	IssuerKeys   map[string]time.Time // when each issuer's keys were fetched; zero if there are none
+
+	RejectedFiles map[string]bool // for the name of each [File] that the node has, whether it is rejected
+}
+
+// A File is a kind of file that a node rereads while it runs.
+type File uint8
+
+// Files.
+const (
+	CredentialsFile File = iota + 1
+	IssuerFiles
+	ClientTLSFiles
+	PeerTLSFiles
+	EtcdFiles
+	ConfigFile
+	files // one above the last kind
+)
+
+func (f File) String() string {
+	return nameOf(uint8(f), "credentials", "issuer", "client_tls", "peer_tls", "etcd", "config")
 }
 
 // A Certificate describes the certificate that expires first in a port's chain.
@@ -61,6 +81,7 @@ func (p Port) String() string { return nameOf(uint8(p), "client", "peer", "admin
 
 const (
 	keyPort   = attribute.Key("coord.port")
+	keyFile   = attribute.Key("coord.file")
 	keyIssuer = attribute.Key("issuer")
 	keyMember = attribute.Key("member")
 )
@@ -111,6 +132,20 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 		func(s *NodeState) int64 { return oneIf(s.BackupFailing) })
 	dropped := instrument(m.Int64ObservableCounter("coord.log.dropped", metric.WithUnit("{line}"),
 		metric.WithDescription("Number of log lines dropped because the log destination was blocked or unavailable.")))
+	labelled, observeLabelled := labelledGauges(m)
+	all, observe = append(all, labelled...), append(observe, observeLabelled)
+	return &Node{gauges: instrument(m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
+		s := read()
+		for _, f := range observe {
+			f(o, &s)
+		}
+		o.ObserveInt64(dropped, s.DroppedLogLines)
+		return nil
+	}, append(all, dropped)...))}
+}
+
+// labelledGauges returns the gauges of a node that have attributes, and the function that sets them.
+func labelledGauges(m metric.Meter) (all []metric.Observable, observe func(metric.Observer, *NodeState)) {
 	expiry := instrument(m.Int64ObservableGauge("coord.certificate.expiry.timestamp", metric.WithUnit("s"),
 		metric.WithDescription("Unix time at which a port's certificate or its CA expires, whichever comes first.")))
 	lifetime := instrument(m.Int64ObservableGauge("coord.certificate.lifetime", metric.WithUnit("s"),
@@ -119,12 +154,9 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 		metric.WithDescription("Unix time at which this node last fetched a token issuer's keys, or 0 if it has none.")))
 	member := instrument(m.Int64ObservableGauge("coord.etcd.member", metric.WithUnit("{member}"),
 		metric.WithDescription("1 for the etcd member that this node uses.")))
-	return &Node{gauges: instrument(m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
-		s := read()
-		for _, f := range observe {
-			f(o, &s)
-		}
-		o.ObserveInt64(dropped, s.DroppedLogLines)
+	rejected := instrument(m.Int64ObservableGauge("coord.file.rejected", metric.WithUnit("{file}"),
+		metric.WithDescription("1 if a changed file has been unusable for at least ten seconds, otherwise 0.")))
+	return []metric.Observable{expiry, lifetime, keys, member, rejected}, func(o metric.Observer, s *NodeState) {
 		if s.EtcdMember != "" {
 			o.ObserveInt64(member, 1, metric.WithAttributes(keyMember.String(s.EtcdMember)))
 		}
@@ -136,8 +168,10 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 		for issuer, fetched := range s.IssuerKeys {
 			o.ObserveInt64(keys, unixTime(fetched), metric.WithAttributes(keyIssuer.String(issuer)))
 		}
-		return nil
-	}, append(all, dropped, expiry, lifetime, keys, member)...))}
+		for file, is := range s.RejectedFiles {
+			o.ObserveInt64(rejected, oneIf(is), metric.WithAttributes(keyFile.String(file)))
+		}
+	}
 }
 
 // Close unregisters the gauges. After it returns, the function passed to NewNode is no longer called.

@@ -117,7 +117,11 @@ type StatusResponse struct {
 	// The number of streams and waiting calls that clients have open on this node. All sessions of a Go
 	// client count as one. Clients use it to estimate how many of them would fail over together. Unset if
 	// the node is too old to report it.
-	OpenCalls     *int64 `protobuf:"varint,30,opt,name=open_calls,json=openCalls,proto3,oneof" json:"open_calls,omitempty"`
+	OpenCalls *int64 `protobuf:"varint,30,opt,name=open_calls,json=openCalls,proto3,oneof" json:"open_calls,omitempty"`
+	// The files that have changed and have been unusable for at least ten seconds: "credentials",
+	// "issuer", "client_tls", "peer_tls", "etcd" or "config". The reason is only in the node's log,
+	// because it might quote the file.
+	RejectedFiles []string `protobuf:"bytes,31,rep,name=rejected_files,json=rejectedFiles,proto3" json:"rejected_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -360,6 +364,13 @@ func (x *StatusResponse) GetOpenCalls() int64 {
 		return *x.OpenCalls
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetRejectedFiles() []string {
+	if x != nil {
+		return x.RejectedFiles
+	}
+	return nil
 }
 
 // CertificateStatus describes a certificate that a node presents.
@@ -1691,7 +1702,7 @@ var File_coord_v1_cluster_proto protoreflect.FileDescriptor
 const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x16coord/v1/cluster.proto\x12\bcoord.v1\x1a\x1egoogle/protobuf/duration.proto\"\x0f\n" +
-	"\rStatusRequest\"\xb1\t\n" +
+	"\rStatusRequest\"\xd8\t\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1727,7 +1738,8 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\x0eaccess_control\x18\x1c \x01(\tR\raccessControl\x12)\n" +
 	"\x10bootstraps_alone\x18\x1d \x01(\bR\x0fbootstrapsAlone\x12\"\n" +
 	"\n" +
-	"open_calls\x18\x1e \x01(\x03H\x00R\topenCalls\x88\x01\x01B\r\n" +
+	"open_calls\x18\x1e \x01(\x03H\x00R\topenCalls\x88\x01\x01\x12%\n" +
+	"\x0erejected_files\x18\x1f \x03(\tR\rrejectedFilesB\r\n" +
 	"\v_open_calls\"\x8a\x01\n" +
 	"\x11CertificateStatus\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\tR\x04port\x128\n" +

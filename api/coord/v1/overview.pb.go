@@ -1593,8 +1593,8 @@ func (x *MemberHealth) GetDetails() *MemberDetails {
 	return nil
 }
 
-// MemberDetails is what a member reports about itself. The first three fields are the same as in
-// StatusResponse.
+// MemberDetails is what a member reports about itself. Except for `memory`, the fields are the same as
+// in StatusResponse.
 type MemberDetails struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Certificates     []*CertificateStatus   `protobuf:"bytes,1,rep,name=certificates,proto3" json:"certificates,omitempty"`
@@ -1602,6 +1602,7 @@ type MemberDetails struct {
 	ScheduledBackups *ScheduledBackups      `protobuf:"bytes,3,opt,name=scheduled_backups,json=scheduledBackups,proto3" json:"scheduled_backups,omitempty"`
 	// Unset if the member does not know its memory budget.
 	Memory        *MemoryUsage `protobuf:"bytes,4,opt,name=memory,proto3" json:"memory,omitempty"`
+	RejectedFiles []string     `protobuf:"bytes,5,rep,name=rejected_files,json=rejectedFiles,proto3" json:"rejected_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1660,6 +1661,13 @@ func (x *MemberDetails) GetScheduledBackups() *ScheduledBackups {
 func (x *MemberDetails) GetMemory() *MemoryUsage {
 	if x != nil {
 		return x.Memory
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetRejectedFiles() []string {
+	if x != nil {
+		return x.RejectedFiles
 	}
 	return nil
 }
@@ -1853,12 +1861,13 @@ const file_coord_v1_overview_proto_rawDesc = "" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12#\n" +
 	"\rapplied_index\x18\x04 \x01(\x04R\fappliedIndex\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\x04R\x03lag\x121\n" +
-	"\adetails\x18\x06 \x01(\v2\x17.coord.v1.MemberDetailsR\adetails\"\xfa\x01\n" +
+	"\adetails\x18\x06 \x01(\v2\x17.coord.v1.MemberDetailsR\adetails\"\xa1\x02\n" +
 	"\rMemberDetails\x12?\n" +
 	"\fcertificates\x18\x01 \x03(\v2\x1b.coord.v1.CertificateStatusR\fcertificates\x120\n" +
 	"\aissuers\x18\x02 \x03(\v2\x16.coord.v1.IssuerStatusR\aissuers\x12G\n" +
 	"\x11scheduled_backups\x18\x03 \x01(\v2\x1a.coord.v1.ScheduledBackupsR\x10scheduledBackups\x12-\n" +
-	"\x06memory\x18\x04 \x01(\v2\x15.coord.v1.MemoryUsageR\x06memory\"\x98\x01\n" +
+	"\x06memory\x18\x04 \x01(\v2\x15.coord.v1.MemoryUsageR\x06memory\x12%\n" +
+	"\x0erejected_files\x18\x05 \x03(\tR\rrejectedFiles\"\x98\x01\n" +
 	"\vMemoryUsage\x12\x1d\n" +
 	"\n" +
 	"used_bytes\x18\x01 \x01(\x03R\tusedBytes\x12!\n" +

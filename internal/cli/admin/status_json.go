@@ -53,6 +53,8 @@ type nodeJSON struct {
 	Certificates []certificateJSON `json:"certificates,omitempty"`
 	Issuers      []issuerJSON      `json:"issuers,omitempty"`
 
+	RejectedFiles []string `json:"rejected_files,omitempty"` // kinds of changed files that the node cannot use
+
 	Log     *logJSON     `json:"log,omitempty"`
 	Members []memberJSON `json:"members,omitempty"`
 
@@ -120,6 +122,7 @@ func (v *nodeJSON) fill(s *coordv1.StatusResponse) {
 		v.SessionsOpenIn = wait.AsDuration().Round(time.Millisecond).String()
 	}
 	v.fillCredentials()
+	v.RejectedFiles = s.GetRejectedFiles()
 	v.BackupError = s.GetScheduledBackups().GetError()
 	if age := s.GetScheduledBackups().GetAge(); age != nil {
 		v.BackupAge = age.AsDuration().Round(time.Second).String()

@@ -249,6 +249,8 @@ func TestStatusOfCredentials(t *testing.T) {
 		{`issuers {name: "k8s" keys_age {seconds: 400} error: "timeout"}`, stateOK, ""},
 		{`issuers {name: "k8s" keys_age {seconds: 3600} error: "timeout"}`, stateDegraded, "issuer k8s have not been refreshed for 1h (timeout)"},
 		{`issuers {name: "k8s"}`, stateDegraded, "no keys for issuer k8s"},
+		{`rejected_files: "credentials"`, stateDegraded, "n1 has rejected its --credentials-file, so the previous tokens"},
+		{`rejected_files: "newer"`, stateDegraded, "n1 has rejected its newer file"},
 	} {
 		var v nodeJSON
 		response := new(coordv1.StatusResponse)

@@ -19,6 +19,7 @@ type clusterSummary struct {
 	Leader                   string // the leader's name; empty if no leader is known
 	NotReady                 string // why this node is not ready
 	CredentialProblems       bool   // this node has an overdue certificate or stale issuer keys
+	RejectsFiles             bool   // this node cannot use a file that has changed
 	Sessions, Holds, Waiters int64
 }
 
@@ -27,6 +28,7 @@ func summarize(s *coordv1.StatusResponse) *clusterSummary {
 		ID: s.GetClusterId(), Engine: s.GetEngine(), Version: s.GetVersion(), Term: s.GetTerm(), Leader: s.GetLeaderId(), NotReady: s.GetNotReadyReason(),
 		Sessions: s.GetCounts().GetSessions(), Holds: s.GetCounts().GetHolds(), Waiters: s.GetCounts().GetWaiters(),
 		CredentialProblems: len(humanize.CredentialProblems("", s.GetCertificates(), s.GetIssuers())) > 0,
+		RejectsFiles:       len(s.GetRejectedFiles()) > 0,
 	}
 	for _, m := range s.GetMembers() {
 		if m.GetLeader() {

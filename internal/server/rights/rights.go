@@ -38,6 +38,12 @@ var (
 	ErrExpired = oidc.ErrExpired
 )
 
+// The errors of [Rights.Reload]. Only the log has the details, because they might quote the file.
+var (
+	errUnreadable = errors.New("the credentials file cannot be read")
+	errInvalid    = errors.New("the credentials file is invalid")
+)
+
 // Rights enforces a credentials file, and reloads it when it changes. It is safe for concurrent use. Create it with
 // Open.
 type Rights struct {
@@ -51,10 +57,11 @@ type Rights struct {
 
 	// mu is held while the file is checked. The fields below describe the most recently read version of the file, even
 	// if it was invalid.
-	mu     sync.Mutex
-	info   fs.FileInfo // nil if the last attempt to read failed
-	readAt time.Time
-	sum    hash
+	mu      sync.Mutex
+	info    fs.FileInfo // nil if the last attempt to read failed
+	readAt  time.Time
+	sum     hash
+	invalid bool
 }
 
 // Open reads the credentials file at path. It returns an error if the file is invalid. Later errors
@@ -186,23 +193,34 @@ func (r *Rights) Readable(principal string, most int) []Resource {
 }
 
 // policy returns the current policy. The first caller in each checkInterval reloads the file if it has changed;
-// other callers do not wait for the reload.
+// other callers do not wait for the reload, even if a slow disk makes it last longer than that.
 func (r *Rights) policy() *policy {
 	now := int64(time.Since(r.opened))
 	last := r.lastCheck.Load()
-	if now-last >= int64(checkInterval) && r.lastCheck.CompareAndSwap(last, now) {
+	if now-last >= int64(checkInterval) && r.lastCheck.CompareAndSwap(last, now) && r.mu.TryLock() {
 		r.reload()
+		r.mu.Unlock()
 	}
 	return r.current.Load()
 }
 
-// reload rereads the file if it has changed. If the file is unreadable or invalid, the current policy
-// stays in effect.
-func (r *Rights) reload() {
-	if !r.mu.TryLock() {
-		return // the disk is slow, and an earlier reload is still reading
-	}
+// Reload picks up a changed file without waiting for the next call. It returns an error if the file is unusable, so
+// that the previous rules are still in force.
+func (r *Rights) Reload() error {
+	r.mu.Lock()
 	defer r.mu.Unlock()
+	switch r.reload(); {
+	case r.info == nil:
+		return errUnreadable
+	case r.invalid:
+		return errInvalid
+	}
+	return nil
+}
+
+// reload rereads the file if it has changed. If the file is unreadable or invalid, the current policy
+// stays in effect. The caller must hold mu.
+func (r *Rights) reload() {
 	info, err := os.Stat(r.path)
 	if err == nil && r.isUnchanged(info) {
 		return
@@ -220,7 +238,7 @@ func (r *Rights) reload() {
 		return
 	}
 	p, err := parse(data, filepath.Dir(r.path))
-	if err != nil {
+	if r.invalid = err != nil; r.invalid {
 		r.logger.Error(LogInvalid, "file", r.path, "err", err)
 		return
 	}
