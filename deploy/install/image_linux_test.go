@@ -51,6 +51,7 @@ func TestImage(t *testing.T) {
 	}
 	c := config.Config
 	inside := fmt.Sprintf("env --ignore-environment %s /usr/sbin/chroot --userspec=%s /image ", strings.Join(c.Env, " "), c.User)
+	m.run(inside + strings.Join(c.Entrypoint, " ") + " check --strict")
 	m.run(inside + strings.Join(c.Entrypoint, " ") + " 2>log &")
 	m.contains(inside+"/usr/bin/coordctl lock --timeout 1m demo -- coordctl version", "v1.0.0")
 	m.expect("stat --format %u:%g /proc/$(pidof coordd)", "65532:65532")

@@ -9,12 +9,16 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 )
 
 // forEachVariant runs a test for each variant, and for the tls variant with all components.
@@ -184,24 +188,34 @@ func TestMemoryLimit(t *testing.T) {
 	})
 }
 
-// TestSettingsExist has coordd read all settings of the manifests.
-func TestSettingsExist(t *testing.T) {
-	coordd := filepath.Join(t.TempDir(), "coordd")
+// TestManifestsPassCheck runs coordd check with each pod's arguments and environment. A temporary directory stands in for
+// the volumes.
+func TestManifestsPassCheck(t *testing.T) {
+	dir := t.TempDir()
+	coordd := filepath.Join(dir, "coordd")
 	goBuild(t, coordd, "./cmd/coordd")
+	from, to := time.Now().Add(-time.Hour), time.Now().AddDate(1, 0, 0)
+	ca, err := certs.NewAuthority("test", from, to)
+	testenv.Must(t, err)
+	pair, err := ca.Issue(certs.Subject{Name: "node", Hosts: []string{"*.coordd-nodes.default.svc"}, NotBefore: from, NotAfter: to})
+	testenv.Must(t, err)
+	for name, content := range map[string]string{
+		"tls/ca.crt": string(ca.Cert), "tls/tls.crt": string(pair.Cert), "tls/tls.key": string(pair.Key),
+		"credentials/credentials.json": read(t, "components/rights/credentials.json"),
+	} {
+		path := filepath.Join(dir, name)
+		testenv.Must(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(content), 0o600))
+	}
 	forEachVariant(t, func(t *testing.T, m manifests) {
-		args, environ := m.commandLine(t, "coordd-0", "default")
-		for _, e := range environ {
-			if name, value, _ := strings.Cut(e, "="); strings.HasPrefix(name, "COORDD_") {
-				flag := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, "COORDD_"), "_", "-"))
-				args = append(args, "--"+flag+"="+value)
+		for i := range int(*m.set.Spec.Replicas) {
+			args, environ := m.commandLine(t, m.podName(i), "default")
+			check := exec.Command(coordd, append([]string{"check", "--strict"}, args...)...)
+			for _, e := range environ {
+				check.Env = append(check.Env, strings.Replace(e, "=/etc/coordd/", "="+dir+"/", 1))
 			}
-		}
-		// coordd reads all flags before it prints its help, and fails at the first that is wrong.
-		if out, err := exec.Command(coordd, append(args, "--help")...).CombinedOutput(); err != nil {
-			t.Errorf("coordd %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
-		if out, err := exec.Command(coordd, append(args, "--wrong=1", "--help")...).CombinedOutput(); err == nil {
-			t.Errorf("coordd accepts --wrong: %s", out)
+			if out, err := check.CombinedOutput(); err != nil {
+				t.Errorf("%s: %v\n%s", m.podName(i), err, out)
+			}
 		}
 	})
 }

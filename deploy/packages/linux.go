@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io/fs"
@@ -62,6 +63,11 @@ func (r *release) packageInfo(p platform, format string) (*nfpm.Info, error) {
 	}{
 		{"deb/postinst", &info.Scripts.PostInstall}, {"deb/prerm", &info.Scripts.PreRemove}, {"deb/postrm", &info.Scripts.PostRemove},
 		{"rpm/pre", &info.Scripts.PreInstall}, {"rpm/post", &info.Scripts.PostInstall}, {"rpm/preun", &info.Scripts.PreRemove}, {"rpm/postun", &info.Scripts.PostRemove},
+		{"rpm/posttrans", &info.RPM.Scripts.PostTrans},
+	}
+	checkService, err := files.ReadFile("files/check-service.sh")
+	if err != nil {
+		return nil, err
 	}
 	for _, s := range scripts {
 		if path.Dir(s.name) != format {
@@ -71,6 +77,7 @@ func (r *release) packageInfo(p platform, format string) (*nfpm.Info, error) {
 		if err != nil {
 			return nil, err
 		}
+		content = bytes.Replace(content, []byte("#CHECK_SERVICE#\n"), checkService, 1)
 		*s.path = filepath.Join(r.work, strings.ReplaceAll(s.name, "/", "-"))
 		if err := os.WriteFile(*s.path, content, 0o755); err != nil {
 			return nil, err
