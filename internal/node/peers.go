@@ -43,7 +43,7 @@ func (n *Node) selfInfo() peer.NodeInfo {
 	info := peer.NodeInfo{
 		Name: n.cfg.Name, ProcessID: n.processID, ClientAddress: n.clientAddress, Engine: n.cfg.Engine,
 		Applied: progress.Applied, MachineVersion: progress.Version, ManualUpgrade: n.cfg.ManualUpgrade,
-		Clock: time.Now().UnixMilli(), Limits: n.reportedLimits(),
+		Clock: time.Now().UnixMilli(), Limits: n.reportedLimits(), BootstrapExpect: n.cfg.BootstrapExpect,
 	}
 	if details, err := proto.Marshal(n.details()); err == nil && len(details) <= maxDetailsBytes {
 		info.Details = details
@@ -101,6 +101,8 @@ func (n *Node) askPeer(ctx context.Context, address string) (membership.Peer, er
 		Member:   info.Phase == peer.PhaseMember,
 		NotReady: info.NotReady, Engine: info.Engine, ManualUpgrade: info.ManualUpgrade,
 		Progress: replica.Progress{Applied: info.Applied, Version: info.MachineVersion},
+
+		BootstrapsAlone: n.bootstrapsAloneWith(info.Join, info.BootstrapExpect),
 	}
 	if details := new(coordv1.MemberDetails); info.Details != nil && proto.Unmarshal(info.Details, details) == nil {
 		p.Details = details

@@ -13,7 +13,8 @@ import (
 )
 
 // If a member without --join loses its data directory, it bootstraps a second cluster, which could grant locks
-// that are already held. The node can detect this because its former peers keep connecting to it; such a
+// that are already held. A cluster refuses to grow while it has such a member, but a host can also lose its settings
+// along with its data. The node can detect this because its former peers keep connecting to it; such a
 // connection is called a claim. However, a stale node connects in the same way, and must not stop a cluster
 // that is in use. Whether a single node yields to a claim therefore depends on both sides:
 //
@@ -36,8 +37,11 @@ const (
 )
 
 // bootstrapsAlone reports whether the node forms a single-node cluster when its data directory is empty.
-func (n *Node) bootstrapsAlone() bool {
-	return !n.cfg.usesExternalEtcd() && (len(n.join) == 0 || n.cfg.BootstrapExpect == 1)
+func (n *Node) bootstrapsAlone() bool { return n.bootstrapsAloneWith(n.join, n.cfg.BootstrapExpect) }
+
+// bootstrapsAloneWith is like bootstrapsAlone, for any node of this cluster with the given --join and --bootstrap-expect.
+func (n *Node) bootstrapsAloneWith(join []string, expect int) bool {
+	return !n.cfg.usesExternalEtcd() && (len(join) == 0 || expect == 1)
 }
 
 // awaitClaims delays the first start of a single-node cluster until the peer port has been open for claimWait.

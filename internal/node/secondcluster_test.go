@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,10 +15,15 @@ import (
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
-// growInMemory grows a cluster from one node, which has no --join, to three voters.
+// growInMemory grows a cluster from one node to three voters.
 func growInMemory(t *testing.T, memory *hrafttest.Network) []*process {
 	t.Helper()
-	first := startInMemory(t, memory, memoryConfig(t, 1))
+	cfg := memoryConfig(t, 1)
+	cfg.Join = []string{cfg.ListenPeer}
+	first := startInMemory(t, memory, withoutJoin(cfg))
+	first.awaitReady(t)
+	first.stop(t)
+	first = startInMemory(t, memory, cfg)
 	first.awaitReady(t)
 	nodes := []*process{first}
 	for number := 2; number <= 3; number++ {
@@ -28,6 +34,61 @@ func growInMemory(t *testing.T, memory *hrafttest.Network) []*process {
 		time.Sleep(3 * time.Second) // until it is promoted
 	}
 	return nodes
+}
+
+func withoutJoin(cfg Config) Config {
+	cfg.Join = nil
+	return cfg
+}
+
+// wantAddRefused checks that a node cannot be added until a member is restarted with the given --join.
+func (p *process) wantAddRefused(t *testing.T, address, join string) {
+	t.Helper()
+	conn := p.dial(t)
+	testenv.Eventually(t, func() error { // there may be an election
+		_, err := coordv1.NewClusterServiceClient(conn).AddMember(t.Context(), &coordv1.AddMemberRequest{PeerAddress: address})
+		if err == nil {
+			t.Fatalf("%s was added", address)
+		}
+		if !strings.Contains(err.Error(), "--join "+join+" and without --bootstrap-expect") {
+			return err
+		}
+		return nil
+	})
+}
+
+// A member still starts without --join, but the cluster then refuses to grow, even if another node leads.
+func TestFollowerThatBootstrapsAlone(t *testing.T) {
+	for _, expect := range []int{0, 1} {
+		synctest.Test(t, func(t *testing.T) {
+			memory := hrafttest.NewNetwork()
+			nodes := growInMemory(t, memory)
+			nodes[0].stop(t)
+			time.Sleep(5 * time.Second)
+			cfg, fourth := nodes[0].cfg, memoryConfig(t, 4)
+			cfg.Join, cfg.BootstrapExpect, fourth.Join = cfg.Join[:expect], expect, []string{nodes[1].peerAddress}
+			startInMemory(t, memory, cfg).awaitReady(t)
+			startInMemory(t, memory, fourth)
+			nodes[1].wantAddRefused(t, fourth.ListenPeer, cfg.ListenPeer+","+nodes[1].peerAddress+","+nodes[2].peerAddress)
+		})
+	}
+}
+
+// With only its own address in --join, a node that has lost its data waits, even during a partition.
+func TestGrownNodeDoesNotBootstrapAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory := hrafttest.NewNetwork()
+		first := growInMemory(t, memory)[0]
+		first.stop(t)
+		testenv.Must(t, os.RemoveAll(first.cfg.DataDir))
+		memory.Partition([]string{"127.0.0.1"}, []string{"127.0.0.2", "127.0.0.3"})
+		p := startInMemory(t, memory, first.cfg)
+		time.Sleep(time.Minute)
+		if err := p.health.ready(); err == nil || !strings.Contains(err.Error(), "--join lists no other node") {
+			t.Errorf("the node's readiness is %v", err)
+		}
+		memory.Heal()
+	})
 }
 
 // yields reports whether the node exits because of a claim within half a minute of virtual time.
@@ -45,7 +106,7 @@ func (p *process) yields(t *testing.T) bool {
 	}
 }
 
-// The first node loses its disk, and is partitioned from its former peers while its new cluster reaches some state.
+// The first node loses its disk and its settings, and is partitioned from its former peers while its new cluster reaches some state.
 func TestWhenSingleNodeYields(t *testing.T) {
 	for name, test := range map[string]struct {
 		quorum, awaitRestore, used, restarted bool
@@ -73,7 +134,7 @@ func TestWhenSingleNodeYields(t *testing.T) {
 					nodes[1].stop(t)
 				}
 				time.Sleep(10 * time.Second)
-				cfg := nodes[0].cfg
+				cfg := withoutJoin(nodes[0].cfg)
 				cfg.AwaitRestore = test.awaitRestore
 				testenv.Must(t, os.RemoveAll(cfg.DataDir))
 				if test.partition > 0 {
@@ -140,6 +201,9 @@ func TestStaleNodeRecruitsNobody(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		empty := startInMemory(t, memory, second)
 		time.Sleep(time.Minute)
+		restored.stop(t)
+		first.Join = []string{first.ListenPeer}
+		restored = startInMemory(t, memory, first)
 		restored.addMember(t, empty.peerAddress)
 	})
 }

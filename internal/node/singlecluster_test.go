@@ -224,6 +224,11 @@ func TestGrowFromOne(t *testing.T) {
 	first := startNodes(t, cfgs[0])[0]
 	first.awaitReady(t)
 	nodes := append([]*process{first}, startNodes(t, cfgs[1:]...)...)
+	first.wantAddRefused(t, cfgs[1].ListenPeer, cfgs[0].ListenPeer)
+	first.stop(t)
+	cfgs[0].Join = []string{cfgs[0].ListenPeer}
+	first = startNodes(t, cfgs[0])[0]
+	nodes[0] = first
 	for _, n := range nodes[1:] {
 		n.log.Await(t, "coordctl member add "+n.peerAddress)
 		first.wantSession(t) // while the other node waits

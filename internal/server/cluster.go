@@ -29,6 +29,7 @@ type cluster struct {
 
 	statsRate *rate.Limiter
 	lastStats atomic.Pointer[raftstore.Stats]
+	removing  atomic.Bool // a RemoveMember call is running
 }
 
 // statsPerSecond limits how often Status reads the engine's statistics, because each read lists the files in the
@@ -143,7 +144,7 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 	if id := req.GetNodeId(); id != "" && id != p.NodeID {
 		return nil, apierror.Unfit(action, fmt.Sprintf("the node at this address is %s, but %s was expected", p.NodeID, id), "check whether the data directory was replaced")
 	}
-	m, err := c.candidate(action, &p)
+	m, err := c.candidate(ctx, action, &p)
 	if err != nil {
 		return nil, err
 	}
@@ -157,8 +158,8 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 }
 
 // vacate marks a member's address as replaced, so that a new node can join at that address before the old member
-// is removed. vacate must never return UNFIT, because coordctl interprets that error as "the leader does not
-// support this step".
+// is removed. vacate must never return UNFIT, because coordctl up to 0.5.0 then removes the member
+// first.
 func (c *cluster) vacate(ctx context.Context, marked raftstore.Member) (*coordv1.AddMemberResponse, error) {
 	action, address := "member replace "+marked.ID, membership.AddressOf(marked)
 	members := c.cfg.Log.Engine().Members()
@@ -189,7 +190,7 @@ func (c *cluster) queryPeer(ctx context.Context, address string) (membership.Pee
 }
 
 // candidate returns the configuration entry for a node that is being added, or an error if the node cannot join.
-func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member, error) {
+func (c *cluster) candidate(ctx context.Context, action string, p *membership.Peer) (raftstore.Member, error) {
 	members := c.cfg.Log.Engine().Members()
 	m := raftstore.Member{ID: p.NodeID, Address: p.Address}
 	at := slices.IndexFunc(members, func(m raftstore.Member) bool { return m.ID == p.NodeID })
@@ -204,6 +205,12 @@ func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member
 	case p.Engine != "" && p.Engine != engine:
 		return m, apierror.Unfit(action, fmt.Sprintf("the node uses the %s engine, but the cluster uses %s", p.Engine, engine),
 			"empty the node's data directory and start it with --engine "+engine)
+	case at < 0 && p.Replaces == "": // as in an automatic replacement, a node that discarded its data may always return
+		if err := c.checkNoneBootstraps(ctx, action, p, members); err != nil {
+			return m, err
+		}
+	}
+	switch {
 	case other >= 0:
 		return m, apierror.New(coordv1.Reason_REASON_UNFIT, action, fmt.Sprintf("the address belongs to member %s", members[other].ID),
 			fmt.Sprintf("if that member's data is lost, run: coordctl member replace %s %s", shell.Quote(members[other].ID), shell.Operand(p.Address)),
@@ -229,9 +236,17 @@ func (c *cluster) RemoveMember(ctx context.Context, req *coordv1.RemoveMemberReq
 	if err := c.checkManaged(action); err != nil {
 		return nil, err
 	}
+	if c.removing.Swap(true) { // two removals could each rely on the voter that the other one removes
+		return nil, apierror.Overloaded(action, "another member is being removed")
+	}
+	defer c.removing.Store(false)
 	members := c.cfg.Log.Engine().Members()
 	at := slices.IndexFunc(members, func(m raftstore.Member) bool { return m.ID == id })
 	if at < 0 {
+		// An earlier attempt may have started a removal that is not committed yet.
+		if _, err := c.members.CommitEmpty(ctx); err != nil {
+			return nil, c.changeFailed(ctx, action, err)
+		}
 		return nil, apierror.NotFound(action, "there is no such member", "see coordctl member ls")
 	}
 	if members[at].Voter {
@@ -247,20 +262,6 @@ func (c *cluster) RemoveMember(ctx context.Context, req *coordv1.RemoveMemberReq
 	}
 	c.cfg.Logger.InfoContext(ctx, "member removed", "node", id)
 	return &coordv1.RemoveMemberResponse{}, nil
-}
-
-// checkQuorumWithout returns an error if removing the given voter would leave the cluster without a
-// reachable quorum.
-func (c *cluster) checkQuorumWithout(ctx context.Context, action, id string, members []raftstore.Member) error {
-	reachable, voters := c.members.AskVoters(ctx, members, id)
-	switch {
-	case voters == 0:
-		return apierror.Unfit(action, "no other member is a voter", "add a member and wait until it becomes a voter")
-	case 2*reachable <= voters:
-		return apierror.Unfit(action, fmt.Sprintf("the cluster would lose its quorum: %d voters would remain, with only %d reachable", voters, reachable),
-			"start the unreachable voters first, or add members")
-	}
-	return nil
 }
 
 // leave transfers leadership and asks the next leader to remove this node.
@@ -288,8 +289,15 @@ func (c *cluster) TransferLeader(ctx context.Context, req *coordv1.TransferLeade
 		return &coordv1.TransferLeaderResponse{LeaderId: to}, nil
 	}
 	isTarget := func(m raftstore.Member) bool { return m.ID != c.cfg.NodeID && m.Voter && (to == "" || m.ID == to) }
-	if !slices.ContainsFunc(c.cfg.Log.Engine().Members(), isTarget) {
+	members := c.cfg.Log.Engine().Members()
+	at := slices.IndexFunc(members, isTarget)
+	if at < 0 {
 		return nil, apierror.NotFound(action, "there is no such voting member", "see coordctl member ls")
+	}
+	if to != "" {
+		if err := c.checkCanLead(ctx, action, members[at]); err != nil {
+			return nil, err
+		}
 	}
 	next, err := c.transferTo(ctx, action, to)
 	if err != nil {

@@ -29,6 +29,7 @@ const (
 var (
 	errDeposed      = errors.New("this node is no longer the leader of the request's term")
 	errNotCommitted = errors.New("the removal of the node was not committed")
+	errRemoved      = errors.New("the node is being removed")
 
 	errHeartbeatFailed = errors.New("a heartbeat failed while the snapshot was being sent")
 )
@@ -41,6 +42,10 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	<-t.serving
 	to := raft.Server{ID: id, Address: address}
 	if isHeartbeat(a) {
+		// raft continues to send heartbeats while awaitRemoval withholds entries. They would make the node look up to date.
+		if !slices.ContainsFunc(servers(t.state.raft), func(s raft.Server) bool { return s.ID == id }) {
+			return errRemoved
+		}
 		return t.renewLease(to, a, r)
 	}
 	if t.holdIfIdle(id, a) {

@@ -1,6 +1,7 @@
 package hraft_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"sync/atomic"
@@ -176,6 +177,24 @@ func TestLeaderFailsWhileItRemovesANode(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if state, _ := c.engines[removed].State(); state.LeaderID == "" {
 			t.Error("three of four nodes have no leader")
+		}
+	})
+}
+
+// A removal cannot be committed, because the remaining follower's disk is full. The removed node receives no more
+// entries, so it must not appear to follow the leader.
+func TestRemovedNodeLosesItsLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, disks, _, n := startOnSmallDisks(t, 3)
+		removed, full := (n+1)%3, (n+2)%3
+		disks[full].room.Store(0)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if err := c.engines[n].RemoveMember(ctx, host(removed)); !errors.Is(err, raftstore.ErrUnknown) {
+			t.Fatalf("remove: %v", err)
+		}
+		if state, _ := c.engines[removed].State(); state.LeaderID != "" {
+			t.Errorf("the removed node still follows %s", state.LeaderID)
 		}
 	})
 }

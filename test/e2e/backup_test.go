@@ -201,6 +201,10 @@ func TestOneSurvivor(t *testing.T) {
 	n := restored.Nodes()[0]
 	n.Env = append(n.Env, "COORDD_JOIN="+old.Nodes()[1].Peer)
 	testenv.Must(t, n.Terminate(), n.Start(), n.AwaitReady(ctx))
+
+	n.Env = n.Env[:len(n.Env)-1]
+	testenv.Must(t, n.Terminate(), n.Start(), n.AwaitReady(ctx))
+	growToThree(ctx, t, restored)
 }
 
 // recoverFrom runs the three commands of docs/recovery.md on the data of a node. Only directories and
@@ -228,6 +232,7 @@ func recoverFrom(ctx context.Context, t *testing.T, data, peer string) *daemons.
 	}
 	c := daemons.NewForTest(t, coorddBinary(t), 1)
 	n := c.Nodes()[0]
+	n.Peer = peer
 	n.Launch = func(cmd *exec.Cmd) error {
 		from := command(1, "COORDD_LISTEN_CLIENT="+n.Client, "COORDD_LISTEN_PEER="+peer, "COORDD_LISTEN_ADMIN="+n.Admin)
 		cmd.Path, cmd.Args, cmd.Env, cmd.Dir = from.Path, from.Args, slices.Concat(from.Env, n.Env), from.Dir

@@ -39,6 +39,11 @@ func TestMemberCommandsRejectUnknownNode(t *testing.T) {
 	healthy := o.cluster.Nodes()[1]
 	o.wantUnchanged(5, "replace", o.awaitMember(healthy), alias(healthy.Peer))
 
+	// Another voter's address must not pass for a new node, and the new node must get time to become a voter.
+	o.wantUnchanged(5, "replace", id, healthy.Peer)
+	o.wantUnchanged(5, "replace", id, alias(healthy.Peer))
+	o.wantUnchanged(2, "replace", "-w", "0", id, next.Peer)
+
 	// Only a member whose address has a new node can vacate it.
 	for node, address := range map[string]string{o.awaitMember(healthy): healthy.Peer, id: dead.Peer, "typo": next.Peer} {
 		if _, err := o.node.AddMember(o.ctx, &coordv1.AddMemberRequest{NodeId: node, PeerAddress: address + "#replaced"}); err == nil {
@@ -76,7 +81,8 @@ func TestMemberReplaceResumes(t *testing.T) {
 			o := newMemberOperator(t)
 			for _, by := range []string{"id", "name", "address"} {
 				old := o.cluster.Nodes()[2]
-				operand := map[string]string{"id": o.awaitMember(old), "name": old.Name, "address": old.Peer}[by]
+				id := o.awaitMember(old)
+				operand := map[string]string{"id": id, "name": old.Name, "address": old.Peer}[by]
 				testenv.Must(t, old.Kill(), os.RemoveAll(old.Data))
 				next := old
 				if inPlace {
@@ -86,7 +92,14 @@ func TestMemberReplaceResumes(t *testing.T) {
 					next = o.startNode(old.Name)
 				}
 				o.wantUnchanged(3, "replace", "typo", next.Peer)
-				o.runInterrupted(0, "replace", operand, next.Peer)
+				if inPlace {
+					o.runInterrupted(0, "replace", operand, next.Peer)
+				} else { // nothing links the two members, so the operator must confirm the removal
+					o.runInterrupted(0, "add", next.Peer)
+					o.awaitMember(next)
+					o.wantUnchanged(5, "replace", operand, next.Peer)
+					o.run(o.ctx, o.cluster.Target(), 0, []string{"rm", id})
+				}
 				o.wantMembers()
 				o.wantUnchanged(0, "replace", operand, next.Peer)
 			}

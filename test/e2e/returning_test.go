@@ -30,7 +30,31 @@ func waitForStatus(ctx context.Context, t *testing.T, c *daemons.Cluster, want s
 	return out
 }
 
-// A cluster grows from one node, which then loses its disk and starts with its original flags.
+// growToThree follows "Grow from one node to three" in docs/operations.md.
+func growToThree(ctx context.Context, t *testing.T, c *daemons.Cluster) {
+	t.Helper()
+	first := c.Nodes()[0]
+	for _, name := range []string{"n2", "n3"} {
+		n, err := c.Add(name)
+		testenv.Must(t, err)
+		testenv.Must(t, n.Start())
+		waitForLog(t, n, "coordctl member add")
+		if name == "n2" { // the operator has skipped the first step
+			out, err := coordctl(ctx, t, c, "member", "add", n.Peer)
+			if err == nil || !strings.Contains(out, "--join "+first.Peer+" and without --bootstrap-expect") {
+				t.Fatalf("member add: %v: %s", err, out)
+			}
+			first.Env = append(first.Env, "COORDD_JOIN="+first.Peer)
+			testenv.Must(t, first.Terminate(), first.Start(), first.AwaitReady(ctx))
+		}
+		if out, err := coordctl(ctx, t, c, "member", "add", n.Peer); err != nil {
+			t.Fatalf("member add: %v: %s", err, out)
+		}
+	}
+	waitForStatus(ctx, t, c, "OK: 3 of 3")
+}
+
+// An unused cluster grows from one node. That node then loses its settings, and later its disk.
 func TestFirstNodeReturnsEmpty(t *testing.T) {
 	t.Parallel()
 	const warning = "n1 would bootstrap a second cluster"
@@ -38,16 +62,13 @@ func TestFirstNodeReturnsEmpty(t *testing.T) {
 	c := daemons.NewForTest(t, coorddBinary(t), 1)
 	first := c.Nodes()[0]
 	first.Args = first.Args[:slices.Index(first.Args, "--join")]
+	env := first.Env
 	testenv.Must(t, c.Start(ctx))
-	for _, name := range []string{"n2", "n3"} {
-		n, err := c.Add(name)
-		testenv.Must(t, err)
-		testenv.Must(t, n.Start())
-		waitForLog(t, n, "coordctl member add")
-		if out, err := coordctl(ctx, t, c, "member", "add", n.Peer); err != nil || !strings.Contains(out, warning) {
-			t.Fatalf("member add: %v: %s", err, out)
-		}
-	}
+	growToThree(ctx, t, c)
+
+	first.Env = env
+	testenv.Must(t, first.Terminate(), first.Start())
+	waitForStatus(ctx, t, c, "DEGRADED: 3 of 3")
 	waitForStatus(ctx, t, c, warning)
 	lock(ctx, t, dial(ctx, t, c), "deploy")
 

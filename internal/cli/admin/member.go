@@ -83,7 +83,8 @@ voter. Start the node first:
 
   coordd --join 10.0.0.1:7601,10.0.0.2:7601,10.0.0.3:7601 --listen-peer 10.0.0.4:7601 ...
 
-The command is idempotent: adding an existing member has no effect.
+The command is idempotent: adding an existing member has no effect. It is rejected while
+a member runs without --join or with --bootstrap-expect 1; the error says how to restart it.
 
 Exit codes:
 
@@ -94,11 +95,7 @@ Exit codes:
 		Example: `  coordctl member add 10.0.0.4:7601`,
 		Args:    app.ArgRange(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := addMember(cmd.Context(), a, args[0], time.Duration(wait)); err != nil {
-				return err
-			}
-			warnOfBootstrap(cmd.Context(), a)
-			return nil
+			return addMember(cmd.Context(), a, args[0], time.Duration(wait))
 		},
 	}
 	cmd.Flags().VarP(&wait, "wait", "w", "how long to wait for the node to become a voter; 0 disables waiting")
@@ -110,8 +107,8 @@ func memberRemoveCommand(a *app.App) *cobra.Command {
 		Use:   "rm NODE",
 		Short: "Permanently remove a node",
 		Long: `Permanently remove a node. If the node is the leader, it transfers leadership first. The
-request is rejected if too few of the other nodes are reachable. To bring a removed node
-back, empty its data directory and add it as a new node.
+request is rejected if too few of the other voters can store log entries. To bring a removed
+node back, empty its data directory and add it as a new node.
 
 If NODE is not a member, for example because it was already removed, the command exits with 3.`,
 		Example: `  coordctl member rm n3
@@ -138,7 +135,8 @@ can have the same address, as when a node is rebuilt after losing its data.
 
 If the command is interrupted, run it again. If NODE is not a member, nothing changes: the
 command exits with 3, or with 0 if the replacement is already complete. If PEER-ADDRESS
-already belongs to another member, the command only removes NODE.`,
+belongs to another voter, nothing changes either, and the command exits with 5. If that
+voter is the new node, finish with "coordctl member rm NODE".`,
 		Example: `  coordctl member replace n3 10.0.0.4:7601`,
 		Args:    app.ArgRange(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {

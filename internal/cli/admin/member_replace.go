@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -28,6 +29,9 @@ const (
 func replaceMember(ctx context.Context, a *app.App, old, address string, wait time.Duration) error {
 	const command = "member replace"
 	action := command + " " + humanize.Quote(old)
+	if wait <= 0 {
+		return &app.Failure{Action: action, Reason: "-w is 0, but the new node must become a voter first", Hint: "omit -w", Code: app.ExitUsage}
+	}
 	id, oldAddress, err := findMember(ctx, a, command, old, address)
 	var added *coordv1.Member
 	switch {
@@ -51,11 +55,17 @@ func replaceMember(ctx context.Context, a *app.App, old, address string, wait ti
 		fmt.Fprintf(a.Stderr, "coordctl: %s: nothing to remove: node %s at %s is already a member, and no other member matches\n",
 			action, added.GetId(), added.GetPeerAddress())
 		return finishAdd(ctx, a, action, added, wait)
-	case added.GetVoter(): // either a rerun or a mistyped address; the member list looks the same in both cases
-		fmt.Fprintf(a.Stderr, "coordctl: %s: node %s at %s is already a member, so the cluster shrinks by one node; "+
-			"unless this resumes an interrupted replacement, add a node with coordctl member add\n", action, added.GetId(), added.GetPeerAddress())
+	case added.GetVoter() && added.GetPeerAddress() != strings.TrimSuffix(oldAddress, replacedMark):
+		// The member list looks the same after an interrupted replacement and for a mistyped address.
+		return &app.Failure{
+			Action: action, Code: app.ExitRefused,
+			Reason: fmt.Sprintf("node %s at %s is already a voter, so the cluster would shrink", added.GetId(), added.GetPeerAddress()),
+			Hint:   "check the address. If this is the new node, finish the replacement with: coordctl member rm " + shell.Operand(id),
+		}
 	}
 	if err := finishAdd(ctx, a, action, added, wait); err != nil {
+		fmt.Fprintf(a.Stderr, "coordctl: %s: node %s was not removed; once the new node is a voter, run: coordctl member rm %s\n",
+			action, id, shell.Operand(id))
 		return err
 	}
 	return removeMember(ctx, a, command, id)
@@ -68,11 +78,7 @@ func addReplacement(ctx context.Context, a *app.App, action, oldID, oldAddress, 
 	if err == nil || operror.Info(app.AsFailure(err).Err).GetMetadata()[memberKey] != oldID {
 		return added, err
 	}
-	_, err = requestAdd(ctx, a, action, oldAddress+replacedMark, oldID)
-	if isUnfit(err) { // a leader running 0.4.0 or earlier can free the address only by removing the member
-		err = requestRemove(ctx, a, action, oldID)
-	}
-	if err != nil {
+	if _, err := requestAdd(ctx, a, action, oldAddress+replacedMark, oldID); err != nil {
 		return nil, err
 	}
 	return requestAdd(ctx, a, action, address, "")

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,7 +12,7 @@ import (
 )
 
 // unfinishedProcedures describes the changes that an operator has made on only some of the nodes. degraded is true
-// if one of them affects clients.
+// if one of them affects or endangers clients.
 func unfinishedProcedures(nodes []nodeJSON) (problems []string, degraded bool) {
 	if versions := versionsOf(nodes); len(versions) > 1 {
 		problems = append(problems, "the nodes are running different versions ("+strings.Join(versions, " and ")+"); finish the upgrade")
@@ -25,7 +24,8 @@ func unfinishedProcedures(nodes []nodeJSON) (problems []string, degraded bool) {
 	if access != "" {
 		problems = append(problems, access)
 	}
-	return append(problems, bootstrapWarnings(nodes)...), access != ""
+	alone := bootstrapProblems(nodes)
+	return append(problems, alone...), access != "" || len(alone) > 0
 }
 
 // accessDisagreement describes how the members' access control differs, or returns "".
@@ -52,8 +52,8 @@ func accessDisagreement(nodes []nodeJSON) string {
 	return "the nodes disagree about access control (" + strings.Join(groups, "; ") + "): give every node the same credentials file and flags"
 }
 
-// bootstrapWarnings returns a warning for each member that would not rejoin the others after losing its data.
-func bootstrapWarnings(nodes []nodeJSON) (warnings []string) {
+// bootstrapProblems describes each member that would not rejoin the others after losing its data.
+func bootstrapProblems(nodes []nodeJSON) (problems []string) {
 	var peers []string
 	for _, v := range nodes {
 		if v.member != nil {
@@ -63,18 +63,9 @@ func bootstrapWarnings(nodes []nodeJSON) (warnings []string) {
 	peers = slices.Compact(slices.Sorted(slices.Values(peers)))
 	for _, v := range nodes {
 		if v.member != nil && len(peers) > 1 && v.response.GetBootstrapsAlone() {
-			warnings = append(warnings, fmt.Sprintf("%s would bootstrap a second cluster if it lost its data: once you have added all nodes, "+
+			problems = append(problems, fmt.Sprintf("%s would bootstrap a second cluster if it lost its data: "+
 				"restart it with --join %s and without --bootstrap-expect", v.label(), humanize.Sanitize(shell.Quote(strings.Join(peers, ",")))))
 		}
 	}
-	return warnings
-}
-
-// warnOfBootstrap prints the warnings from bootstrapWarnings after a membership change. It skips nodes that
-// do not respond.
-func warnOfBootstrap(ctx context.Context, a *app.App) {
-	nodes, _ := surveyMembers(ctx, a) // fails only for invalid endpoints, and the caller has just used them
-	for _, warning := range bootstrapWarnings(nodes) {
-		fmt.Fprintln(a.Stderr, "coordctl: warning: "+warning)
-	}
+	return problems
 }

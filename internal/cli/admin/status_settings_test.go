@@ -17,7 +17,7 @@ func TestStatusComparesSettings(t *testing.T) {
 		"old release": {[]*coordv1.StatusResponse{{AccessControl: "x"}, {}}, stateOK, ""},
 		"different":   {[]*coordv1.StatusResponse{{AccessControl: "x"}, {AccessControl: "y"}, {AccessControl: "x"}}, stateDegraded, "access control (a, c: x; b: y)"},
 		"single node": {[]*coordv1.StatusResponse{{BootstrapsAlone: true}}, stateOK, ""},
-		"grown":       {[]*coordv1.StatusResponse{{BootstrapsAlone: true}, {}}, stateOK, "--join a:1,b:1"},
+		"grown":       {[]*coordv1.StatusResponse{{BootstrapsAlone: true}, {}}, stateDegraded, "--join a:1,b:1"},
 	} {
 		var nodes []nodeJSON
 		for i, status := range test.nodes {

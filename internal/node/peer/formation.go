@@ -195,6 +195,10 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 			return changed, err
 		}
 		return false, f.decide(replies)
+	case f.Expect == 0 && slices.Equal(f.Join, []string{f.Address}):
+		f.report("this node has no data, and --join lists no other node: restart it with --join and the peer addresses of its cluster, " +
+			"or without --join to start a new cluster")
+		return false, nil
 	case f.Expect == 0:
 		f.report("no cluster at " + strings.Join(f.Join, ", ") + " yet; without --bootstrap-expect this node only joins an existing cluster")
 		return false, nil

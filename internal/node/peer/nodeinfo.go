@@ -59,6 +59,8 @@ type NodeInfo struct {
 	Details []byte `json:"details,omitzero"`
 	// Join is the node's --join, sorted. Only nodes with the same list form a cluster.
 	Join []string `json:"join,omitempty"`
+	// BootstrapExpect is the node's --bootstrap-expect. Releases up to 0.5.0 omit it.
+	BootstrapExpect int `json:"bootstrap_expect,omitempty"`
 	// Members is the configuration according to the node's engine.
 	Members []raftstore.Member `json:"members,omitempty"`
 	// InitialMembers is the initial configuration, if this node decided it and the engine has not stored it yet.

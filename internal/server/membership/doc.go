@@ -3,7 +3,7 @@
 // Every few seconds, the [Reconciler] polls all members and compares their responses with the log's
 // configuration. It then takes whichever of these steps apply:
 //
-//   - Promote a new member to voter once it has caught up.
+//   - Promote a new member to voter once it has caught up and has stored a new entry.
 //   - Update the address of a member that has moved.
 //   - If a node has discarded its corrupt data, replace its old member entry with its new identity.
 //   - Switch to a newer state machine version once all members support it. This step is skipped if any

@@ -25,6 +25,8 @@ type Peer struct {
 	NotReady string
 	// ManualUpgrade keeps the cluster at its current state machine version, regardless of which node is the leader.
 	ManualUpgrade bool
+	// BootstrapsAlone reports whether the node would form a single-node cluster after losing its data directory.
+	BootstrapsAlone bool
 	// Details is for display. It is nil if the node is too old to report it.
 	Details *coordv1.MemberDetails
 	replica.Progress
@@ -90,10 +92,15 @@ func (r *Reconciler) countVoters(replies map[string]reply, members []raftstore.M
 	return reachable, voters
 }
 
-// AskVoters queries the members, and returns the number of voters that responded and the total number of
-// voters. Both counts exclude the member whose id is without.
-func (r *Reconciler) AskVoters(ctx context.Context, members []raftstore.Member, without string) (reachable, voters int) {
-	return r.countVoters(r.askAll(ctx, members), members, without)
+// AskMembers queries the other members. It returns the responses of those that are reachable, keyed by member id.
+func (r *Reconciler) AskMembers(ctx context.Context, members []raftstore.Member) map[string]Peer {
+	replies, peers := r.askAll(ctx, members), make(map[string]Peer)
+	for id, v := range replies {
+		if r.responds(replies, id) {
+			peers[id] = v.peer
+		}
+	}
+	return peers
 }
 
 // replaces reports whether p, which responded at m's address, is m's replacement. Normally, p.Replaces is m's id.

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -163,7 +164,10 @@ func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, me
 			return nil
 		}
 		// The member has applied everything that this node had applied at the last check, so it is not far
-		// behind.
+		// behind. However, its disk may have failed since, and the quorum is about to depend on it.
+		if err := t.Probe(ctx, m)[m.ID]; err != nil {
+			return fmt.Errorf("promote member: %w", err)
+		}
 		m.Voter = true
 		t.cfg.Logger.Info("member has caught up; promoting it to voter", "node", m.ID, "applied", v.peer.Applied)
 		failpoint.Here(failpoint.MemberCaughtUp)

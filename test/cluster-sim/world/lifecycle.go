@@ -57,14 +57,26 @@ func (w *world) checkFeatures() {
 	})
 }
 
-// growFromOneNode starts a node without --join, adds two more, and then replaces the first node's disk.
+// growFromOneNode starts a node without --join, adds two more, and then replaces the first node, which has lost
+// its disk and its settings.
 func (w *world) growFromOneNode() {
 	first := w.newServer(w.hosts[0], nil, 0)
 	w.checkFeatures()
 	w.checkpoint("%s is the only node", first.host)
+	w.prepareToGrow(first)
 	w.addNode(w.hosts[1])
 	w.addNode(w.hosts[2])
+	first.join = nil
 	w.replaceDisk(first)
+}
+
+// prepareToGrow restarts the only node with a --join that lists its own address.
+func (w *world) prepareToGrow(s *server) {
+	if w.plan.engine != trial.ExternalEtcd {
+		s.join = []string{s.host + peerPort}
+		w.restartNode(s)
+		w.checkpoint("%s has restarted with --join", s.host)
+	}
 }
 
 // addNode follows docs/operations.md. With an external etcd, the node adds itself.
@@ -221,6 +233,7 @@ func (w *world) recoverQuorum() {
 			w.awaitOperator()
 			w.checkpoint("%s has restored the backup", first.host)
 		},
+		func() { w.prepareToGrow(first) },
 		func() { w.addNode(lost.host) },
 	}
 	for _, step := range slices.Insert(steps, w.choices.IntN(len(steps)+1), func() { w.exclude(returning) }) {
@@ -231,6 +244,7 @@ func (w *world) recoverQuorum() {
 	w.rejoin(returning)
 	w.include(returning)
 	w.checkpoint("%s has been added", returning.host)
-	first.awaitRestore = w.choices.IntN(2) == 0 // the operator may have dropped the flag
+	first.awaitRestore = w.choices.IntN(2) == 0           // the operator may have dropped the flag
+	first.join = oneOf(w.choices, nil, w.peerAddresses()) // the host may lose its settings too
 	w.replaceDisk(first)
 }

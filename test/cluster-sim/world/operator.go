@@ -141,13 +141,19 @@ func (w *world) freeHost() string {
 	return ""
 }
 
-func (w *world) addMember(*step, *server) effect {
+func (w *world) addMember(s *step, _ *server) effect {
 	host := w.freeHost()
 	if host == "" || !w.isFormed() {
 		return effect{}
 	}
+	first := w.servers[0]
 	w.newServer(host, w.peerAddresses(), 0)
 	w.operator.changing = true
+	if first.expect == 1 && w.plan.engine != trial.ExternalEtcd {
+		w.killNode(first, true, s.rand)
+		first.expect = 0
+		return effect{host + " is to be added, so " + first.host + " is killed and loses --bootstrap-expect", keepDown(first)}
+	}
 	return effect{text: host + " is to be added"}
 }
 
