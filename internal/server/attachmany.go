@@ -14,6 +14,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/multistream"
+	"coordd.dev/internal/server/protocol"
 )
 
 // AttachMany implements coordv1.SessionServiceServer. Each substream is served like an Attach stream,
@@ -30,23 +31,17 @@ func (s *sessions) AttachMany(ss grpc.BidiStreamingServer[coordv1.AttachManyRequ
 	// This goroutine outlives the handler briefly, because gRPC unblocks Recv only when the handler
 	// returns.
 	s.running.Go(func() {
-		for {
-			request, err := ss.Recv()
-			if err != nil {
-				if !errors.Is(err, io.EOF) {
-					recvErr <- err
-				}
-				link.Close(err)
-				return
-			}
-			link.Deliver(request.GetParts(), func(part *multistream.Stream) {
-				streams.Go(func() {
-					err := s.serveAttach(ctx, part)
-					s.awaitHandover(ctx, fraction)
-					part.Close(err)
-				})
+		err := deliverParts(ss, link, func(part *multistream.Stream) {
+			streams.Go(func() {
+				err := s.serveAttach(ctx, part)
+				s.awaitHandover(ctx, fraction)
+				part.Close(err)
 			})
+		})
+		if !errors.Is(err, io.EOF) {
+			recvErr <- err
 		}
+		link.Close(err)
 	})
 	defer context.AfterFunc(s.draining, link.Finish)() // the hub closes all streams when draining begins
 	err := link.Write(func(parts []*coordv1.StreamPart) error {
@@ -60,6 +55,24 @@ func (s *sessions) AttachMany(ss grpc.BidiStreamingServer[coordv1.AttachManyRequ
 	default:
 	}
 	return err
+}
+
+// deliverParts passes the parts that arrive on ss to link, until there is an error.
+func deliverParts(ss grpc.ServerStream, link *multistream.Link, accept func(*multistream.Stream)) error {
+	for {
+		request := new(coordv1.AttachManyRequest)
+		if err := ss.RecvMsg(request); err != nil {
+			return err
+		}
+		link.Deliver(request.GetParts(), accept)
+		for rest := request.ProtoReflect().GetUnknown(); len(rest) > 0; { // see decodeParts
+			var err error
+			if rest, err = decodeParts(rest, request); err != nil {
+				return status.Errorf(codes.Internal, "decode parts: %v", err) // as gRPC does
+			}
+			link.Deliver(request.GetParts(), accept)
+		}
+	}
 }
 
 // serveAttach serves one stream of AttachMany.
@@ -94,7 +107,11 @@ func (a attachStream) RecvMsg(request any) error {
 	if err != nil {
 		return err
 	}
-	if err := multistream.UnmarshalRequest(message, request.(*coordv1.AttachRequest)); err != nil {
+	frame := request.(*coordv1.AttachRequest)
+	if message, err = protocol.ClipLists(message, frame); err == nil {
+		err = multistream.UnmarshalRequest(message, frame)
+	}
+	if err != nil {
 		return status.Errorf(codes.Internal, "decode frame: %v", err) // as gRPC does
 	}
 	return nil

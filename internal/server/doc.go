@@ -64,7 +64,7 @@
 //	CheckKeys                         2.1 MiB   1 MiB of rejections plus one more
 //	an error, as HTTP/2 trailers      6 KiB     apierror.New
 //
-// Requests are limited to 2 MiB:
+// Requests are limited to 2 MiB, and their lists are counted before they are decoded (codec.go):
 //
 //	request                           largest   limited by
 //	Attach                            1.8 MiB   131,072 wanted seqs, each in its own range

@@ -71,7 +71,7 @@ func TestUnaryCallNamesItsHolds(t *testing.T) {
 			t.Errorf("the cycle is %v, want the site of the call", w)
 		}
 		for want, lineage := range map[string][]*coordv1.NamedHold{
-			"repeats a hold": {kept, kept}, "lacks session_id or seq": {{Seq: 1}}, "has 65 holds": make([]*coordv1.NamedHold, 65),
+			"repeats a hold": {kept, kept}, "lacks session_id or seq": {{Seq: 1}}, "more than 64 holds": make([]*coordv1.NamedHold, 65),
 		} {
 			_, err = call(t.Context(), inner, "2", lineage...)
 			wantMention(t, err, coordv1.Reason_REASON_INVALID, want)

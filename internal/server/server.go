@@ -199,7 +199,7 @@ func (s *Server) registerServices() {
 func (s *Server) options() []grpc.ServerOption {
 	options := []grpc.ServerOption{
 		grpc.Creds(exposingCredentials{admission.NewCredentials(s.cfg.TLS)}),
-		grpc.ForceServerCodecV2(watchbuffer.Codec()),
+		grpc.ForceServerCodecV2(requestCodec{watchbuffer.Codec()}),
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.MaxSendMsgSize(maxResponse),
 		grpc.MaxConcurrentStreams(uint32(max(maxStreams, 2*min(s.cfg.PerClient.MaxOpen(), 1<<29)))),

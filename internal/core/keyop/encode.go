@@ -1,6 +1,7 @@
 package keyop
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -36,17 +37,27 @@ func (op *Op) Append(b []byte) []byte {
 }
 
 // DecodeOp decodes an op, which need not be valid.
-func DecodeOp(d *wire.Decoder) *Op {
+func DecodeOp(d *wire.Decoder) *Op { return decodeOp(d, math.MaxInt) }
+
+// DecodeClippedOp is like DecodeOp, but keeps only as much of an overlong list as it takes for the op to stay invalid.
+func DecodeClippedOp(d *wire.Decoder) *Op { return decodeOp(d, MaxKeys+1) }
+
+// decodeOp decodes an op, and keeps at most keep elements of each list.
+func decodeOp(d *wire.Decoder, keep int) *Op {
 	op := &Op{Verb: Verb(d.Uint(255))}
 	for n := d.Len(); n > 0 && !d.Failed(); n-- {
-		op.Names = append(op.Names, d.String())
+		if name := d.String(); len(op.Names) < keep {
+			op.Names = append(op.Names, name)
+		}
 	}
 	op.Match, op.Compare = Match(d.Uint(255)), d.String()
 	op.Value, op.SetValue = d.String(), d.Bool()
 	op.TTL, op.If = time.Duration(d.Int()), Condition(d.Uint(255))
 	op.All, op.Reveal, op.Queue = d.Bool(), d.Bool(), d.Bool()
 	for n := d.Len(); n > 0 && !d.Failed(); n-- {
-		op.Sessions = append(op.Sessions, core.SessionID(d.Uint(maxUint)))
+		if id := core.SessionID(d.Uint(maxUint)); len(op.Sessions) < keep {
+			op.Sessions = append(op.Sessions, id)
+		}
 	}
 	op.Owner, op.Client, op.Metadata = d.String(), d.String(), d.String()
 	return op

@@ -15,7 +15,8 @@
 //  3. A client cannot impersonate another client or a node. Its address and certificate are taken from
 //     the connection (caller.go). The only headers passed to the server are Authorization,
 //     Coord-Cluster, Grpc-Timeout and the trace context. Grpc-Timeout sets the call's deadline.
-//  4. For every method, the request body is limited to 1 MiB and must arrive within 10 s.
+//  4. For every method, the request body is limited to 1 MiB and must arrive within 10 s. A list that
+//     exceeds its limit is clipped before it is decoded, and the server then rejects it.
 //  5. Every error indicates whether the client should retry (errors.go). When the timeout in a Prefer
 //     header expires, the request fails with a retryable error, but the call stays in the wait queue
 //     (prefer.go).

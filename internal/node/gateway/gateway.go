@@ -19,6 +19,7 @@ import (
 
 	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/operror"
+	"coordd.dev/internal/server/protocol"
 )
 
 // A Server is the subset of server.Server that the gateway uses. The methods are documented there.
@@ -82,8 +83,10 @@ func parseRequest(r *http.Request, body []byte, req proto.Message) error {
 		return parseQuery(r.URL.RawQuery, req)
 	case r.URL.RawQuery != "":
 		return operror.New("", "a POST takes no parameters in its URL", "put them in the body")
-	case protojson.Unmarshal(body, req) == nil:
-		return nil
+	}
+	body, err := protocol.ClipJSONLists(body, req.ProtoReflect().Descriptor())
+	if err != nil || protojson.Unmarshal(body, req) == nil {
+		return askToCorrect(err)
 	}
 	// This slower decoder also accepts an empty body, and text after the message.
 	if err := new(runtime.JSONPb).NewDecoder(bytes.NewReader(body)).Decode(req); err != nil && !errors.Is(err, io.EOF) {

@@ -46,7 +46,7 @@ func ParseSendAll(action string, req *coordv1.SendAllRequest) (machine.Op, error
 
 func checkElements(action string, elements [][]byte) error {
 	if n := len(elements); n == 0 || n > core.MaxBatch {
-		return apierror.Invalid(action, fmt.Sprintf("the batch has %d elements", n), fmt.Sprintf("send 1 to %d elements per call", core.MaxBatch))
+		return apierror.Invalid(action, "the batch has "+countText(n, core.MaxBatch)+" elements", fmt.Sprintf("send 1 to %d elements per call", core.MaxBatch))
 	}
 	size := 0
 	for i, e := range elements {

@@ -21,7 +21,7 @@ type lineageRequest interface {
 // checkLineage rejects the same lineages as the state machine does, but with an error that explains what is wrong.
 func checkLineage(action string, holds []*coordv1.NamedHold) error {
 	if len(holds) > core.MaxLineage {
-		return apierror.Invalid(action, fmt.Sprintf("lineage has %d holds", len(holds)), fmt.Sprintf("include only the latest %d", core.MaxLineage))
+		return apierror.Invalid(action, fmt.Sprintf("lineage has more than %d holds", core.MaxLineage), fmt.Sprintf("include only the latest %d", core.MaxLineage))
 	}
 	for i, h := range holds {
 		if h.GetSessionId() == 0 || h.GetSeq() == 0 {

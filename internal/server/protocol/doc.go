@@ -20,6 +20,8 @@
 //     therefore correct the call and reuse the id.
 //   - An oversized string is truncated so that it exceeds its limit by just one byte. This saves space
 //     in the log and ensures that the state machine still rejects the string.
+//   - Likewise, an invalid list is clipped before it is decoded (lists.go). Each repeated or map field
+//     of a request needs an entry in limitOf; a test fails otherwise.
 //   - Every response is smaller than 4 MiB, the default limit of gRPC clients.
 //
 // The package is stateless and enforces neither permissions nor quotas.

@@ -114,7 +114,7 @@ func ParseTerms(action string, lease *durationpb.Duration, who *coordv1.Who) (tt
 		return 0, "", apierror.Invalid(action, fmt.Sprintf("who: %v", err), "correct it")
 	}
 	if len(b) > core.MaxMetadata {
-		return 0, "", apierror.Invalid(action, fmt.Sprintf("the who field has %d bytes, more than the allowed %d", len(b), core.MaxMetadata), "shorten it")
+		return 0, "", apierror.Invalid(action, fmt.Sprintf("the who field has more than the allowed %d bytes", core.MaxMetadata), "shorten it")
 	}
 	return ttl, string(b), nil
 }
@@ -163,7 +163,7 @@ func parseRanges(field string, in []*coordv1.SeqRange) ([]machine.Range, error) 
 		return nil, nil
 	}
 	if len(in) > maxRanges {
-		return nil, apierror.Invalid(field, fmt.Sprintf("there are %d ranges, more than the allowed %d", len(in), maxRanges), "merge adjacent ranges")
+		return nil, apierror.Invalid(field, fmt.Sprintf("there are more than the allowed %d ranges", maxRanges), "merge adjacent ranges")
 	}
 	out := make([]machine.Range, len(in))
 	last := uint64(0)
@@ -190,8 +190,8 @@ type FrameParser struct {
 // whole is malformed. The result is valid until the next call to Parse. Pass it to [RestrictFrame]
 // before proposing it.
 func (p *FrameParser) Parse(session core.SessionID, epoch uint64, in *coordv1.Ops) (*machine.Frame, error) {
-	if n := len(in.GetOps()); n > maxOps {
-		return nil, apierror.Invalid("frame", fmt.Sprintf("the frame has %d ops, more than the allowed %d", n, maxOps), "send the rest in another frame")
+	if len(in.GetOps()) > maxOps {
+		return nil, apierror.Invalid("frame", fmt.Sprintf("the frame has more than the allowed %d ops", maxOps), "send the rest in another frame")
 	}
 	acked, err := parseRanges("acknowledged", in.GetAcknowledged())
 	if err != nil {

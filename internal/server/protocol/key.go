@@ -7,10 +7,13 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
+// minKeyOpBytes is the size of the shortest encoded op, which has one byte per field.
+const minKeyOpBytes = 15
+
 // ParseKeyOp decodes a Redis client's op that was received from another node.
 func ParseKeyOp(data []byte) (*keyop.Op, error) {
 	d := wire.NewDecoder(data)
-	op := keyop.DecodeOp(d)
+	op := keyop.DecodeClippedOp(d)
 	if err := d.Close(); err != nil {
 		return nil, fmt.Errorf("decode key op: %w", err)
 	}

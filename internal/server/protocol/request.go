@@ -213,7 +213,7 @@ func parseHoldOptions(action string, req WaitRequest, w *machine.Wait) (err erro
 // ParseLocks returns arms for locks, sorted by name. Each name may appear only once.
 func ParseLocks(action string, names []string, shared bool) ([]core.Arm, error) {
 	if n := len(names); n == 0 || n > core.MaxArms {
-		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d names", n), fmt.Sprintf("specify 1 to %d names", core.MaxArms))
+		return nil, apierror.Invalid(action, "the call has "+countText(n, core.MaxArms)+" names", fmt.Sprintf("specify 1 to %d names", core.MaxArms))
 	}
 	names = slices.Sorted(slices.Values(names))
 	arms := make([]core.Arm, len(names))
@@ -240,7 +240,7 @@ func CallName(verb, name string) string {
 // ParseSelectArms converts the arms of a Select and keeps their order.
 func ParseSelectArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	if n := len(in); n == 0 || n > core.MaxArms {
-		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d arms", n), fmt.Sprintf("specify 1 to %d arms", core.MaxArms))
+		return nil, apierror.Invalid(action, "the call has "+countText(n, core.MaxArms)+" arms", fmt.Sprintf("specify 1 to %d arms", core.MaxArms))
 	}
 	arms := appendArms(make([]core.Arm, 0, len(in)), in)
 	for i := range arms {
@@ -406,7 +406,7 @@ func ParseObject(action string, kind coordv1.Kind, name string) (core.Object, er
 // objects besides the named one.
 func CallNameOfSeveral(verb, name string, more int) string {
 	action := CallName(verb, name)
-	if more > 0 {
+	if more > 0 && more < core.MaxArms { // a longer list may have been clipped
 		action += fmt.Sprintf(" and %d more", more)
 	}
 	return action

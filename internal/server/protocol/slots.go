@@ -13,7 +13,7 @@ import (
 // CheckSlots checks the slots that a call releases.
 func CheckSlots(action string, slots []int64) error {
 	if len(slots) > core.MaxSlots {
-		return apierror.Invalid(action, fmt.Sprintf("the call lists %d slots, but a hold can have at most %d", len(slots), core.MaxSlots), "list fewer slots")
+		return apierror.Invalid(action, fmt.Sprintf("the call lists too many slots, because a hold can have at most %d", core.MaxSlots), "list fewer slots")
 	}
 	sorted := slices.Sorted(slices.Values(slots))
 	for i, slot := range sorted {
