@@ -148,7 +148,7 @@ func (c *controlPlane) statefulSets() string {
 	return "/apis/apps/v1/namespaces/" + c.namespace + "/statefulsets"
 }
 
-// markReady reports that a pod has been ready for a long time, so that rollouts do not wait for minReadySeconds.
+// markReady reports that a pod is ready.
 func (c *controlPlane) markReady(pod string) {
 	c.put(c.path("pods/"+pod+"/status"), `{apiVersion: v1, kind: Pod,
 		status: {phase: Running, conditions: [{type: Ready, status: "True", lastTransitionTime: "2020-01-01T00:00:00Z"}]}}`)

@@ -93,13 +93,14 @@
 //   - idle: does nothing for 1.5 TTLs, and then measures the nodes' memory.
 //   - kill: kills the leader, and waits for 1.5 TTLs.
 //   - pause: stops the leader with SIGSTOP for 1.2 TTLs.
-//   - rolling: gracefully restarts the followers, and then the leader.
+//   - rolling: gracefully restarts the followers, and then the leader, -fleet-gap apart.
+//   - rollouts: does three rolling restarts in a row, and waits only until each node is ready.
 //   - surge: starts with a third of the fleet, and connects the rest at once.
 //   - restart: kills all nodes, and starts them when every client has lost its lock. All must acquire a new one.
 //
 // A fleet fails if a client loses its lock or cannot acquire one, or if a waiter is not granted its lock in order. Each
 // scenario runs with growing fleets until one fails; repeat a size to repeat the run. Use -coordd to choose the nodes'
-// binary, and -release to use a release's clients.
+// binary, -engine to choose their engine, and -release to use a release's clients.
 //
 // In the report, "elections" is the increase of the Raft term. "lag" is the longest delay of a timer in a worker; if it
 // reaches seconds, the clients lacked CPU time. For Go and Redis clients, "least lease left" shows how close a holder

@@ -70,7 +70,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&s.release, "release", "", "compare with the nodes and clients of this `commit`")
 	f.StringVar(&s.python, "python", "python3", "the Python for the part clients")
 	f.IntVar(&s.backupMiB, "backup", 0, "instead save, restore and compare a cluster with this many MiB of values")
-	f.StringVar(&s.engine, "engine", "raft", "with -backup or the part failover: raft or etcd (embedded); failover also accepts "+externalEtcd)
+	f.StringVar(&s.engine, "engine", "raft", "with -backup, -fleet or the part failover: raft or etcd (embedded); the last two also accept "+externalEtcd)
 	f.StringVar(&s.teams, "teams", "", "instead let one team use up its share of these resources: sessions,maps,map_bytes,channels,channel_bytes")
 	f.StringVar(&s.fill, "fill", "", "instead let one team fill small nodes with each of these: payloads,objects,sessions,watches,observers,reads,clients,holders; combine them as in payloads+clients=1000")
 	f.BoolVar(&s.upgrade, "upgrade", false, "with -fill payloads=N and -release: upgrade the full nodes to the current build, and drain the backlog")

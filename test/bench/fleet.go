@@ -39,7 +39,7 @@ func (c *fleetConfig) addFlags(f *flag.FlagSet) {
 		return checkNames(strings.Split(strings.ReplaceAll(list, "+", ","), ","), fleetScenarios())
 	})
 	f.DurationVar(&c.ttl, "fleet-ttl", sessionTTL, "with -fleet: the clients' TTL, which also sets the duration of the scenarios")
-	f.DurationVar(&c.restartGap, "fleet-gap", 8*time.Second, "with -fleet: time between the nodes of a rolling restart")
+	f.DurationVar(&c.restartGap, "fleet-gap", 8*time.Second, "with -fleet: time between the nodes in the scenario rolling")
 	f.DurationVar(&c.patience, "fleet-patience", 90*time.Second, "with -fleet: time limit for all clients to acquire their locks")
 	f.IntVar(&c.perWorker, "fleet-per-process", 0, "with -fleet: clients per process (default 1000 in Go, otherwise 100)")
 	f.IntVar(&c.nice, "fleet-nice", 0, "with -fleet: add this to the workers' niceness, so that their threads cannot starve the nodes")

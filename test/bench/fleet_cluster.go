@@ -70,7 +70,7 @@ func (r *fleetRun) startCluster(ctx context.Context, s *system) error {
 	if r.library == etcdFleet {
 		err = c.startEtcd(ctx, s, r.etcd)
 	} else {
-		err = c.startCoordd(ctx, s, r.coordd, r.library == redisFleet)
+		err = c.startCoordd(ctx, s, r.bench, r.library == redisFleet)
 	}
 	var endpoints []string
 	for _, n := range c.nodes {
@@ -112,8 +112,17 @@ func writeCertificates(dir string) (*tls.Config, error) {
 
 func pemFile(dir, name string) string { return filepath.Join(dir, name+".pem") }
 
-func (c *fleetCluster) startCoordd(ctx context.Context, s *system, binary string, redis bool) error {
-	d, err := daemons.New(binary, c.dir, nodes, append([]string{"--pprof"}, c.nodeFlags...)...)
+func (c *fleetCluster) startCoordd(ctx context.Context, s *system, b *bench, redis bool) error {
+	members := filepath.Join(c.dir, "members")
+	if err := mkdir(members); err != nil {
+		return err
+	}
+	engineFlags, stopEngine, err := b.startEngine(ctx, members)
+	if err != nil {
+		return err
+	}
+	s.onClose(stopEngine)
+	d, err := daemons.New(b.coordd, c.dir, nodes, slices.Concat([]string{"--pprof"}, engineFlags, c.nodeFlags)...)
 	if err != nil {
 		return err
 	}

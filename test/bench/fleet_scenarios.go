@@ -17,12 +17,13 @@ type fleetScenario func(*fleetRun, context.Context) error
 
 func fleetScenarios() map[string]fleetScenario {
 	return map[string]fleetScenario{
-		"idle":    (*fleetRun).idle,
-		"kill":    (*fleetRun).killLeader,
-		"pause":   (*fleetRun).pauseLeader,
-		"rolling": (*fleetRun).restartInTurn,
-		"surge":   (*fleetRun).surge,
-		"restart": (*fleetRun).restartAll,
+		"idle":     (*fleetRun).idle,
+		"kill":     (*fleetRun).killLeader,
+		"pause":    (*fleetRun).pauseLeader,
+		"rolling":  (*fleetRun).restartOnce,
+		"rollouts": (*fleetRun).restartRepeatedly,
+		"surge":    (*fleetRun).surge,
+		"restart":  (*fleetRun).restartAll,
 	}
 }
 
@@ -37,19 +38,30 @@ func (r *fleetRun) pauseLeader(ctx context.Context) error {
 	return errors.Join(leader.Signal(syscall.SIGSTOP), r.observe(ctx, r.fleet.ttl*6/5), leader.Signal(syscall.SIGCONT), r.observe(ctx, r.fleet.ttl))
 }
 
-// restartInTurn gracefully restarts the followers, and then the leader.
-func (r *fleetRun) restartInTurn(ctx context.Context) error {
-	for i := 1; i <= nodes; i++ {
+func (r *fleetRun) restartOnce(ctx context.Context) error {
+	return r.restartInTurn(ctx, 1, r.fleet.restartGap)
+}
+
+func (r *fleetRun) restartRepeatedly(ctx context.Context) error { return r.restartInTurn(ctx, 3, 0) }
+
+// restartInTurn gracefully restarts the followers, and then the leader. Further rounds keep that order. After each
+// node is ready, it waits for gap.
+func (r *fleetRun) restartInTurn(ctx context.Context, rounds int, gap time.Duration) error {
+	for i := 1; i <= rounds*nodes; i++ {
 		n, began := r.cluster.nodes[(r.leader+i)%nodes], time.Now()
 		if err := n.shutDown(ctx); err != nil {
 			return err
 		}
-		r.say("%s shut down in %.1f s", n.Name, time.Since(began).Seconds())
-		if err := errors.Join(r.cluster.revive(ctx), r.observe(ctx, r.fleet.restartGap)); err != nil {
+		stopped := time.Now()
+		if err := r.cluster.revive(ctx); err != nil {
+			return err
+		}
+		r.say("%s shut down in %.1f s, and was ready %.1f s later", n.Name, stopped.Sub(began).Seconds(), time.Since(stopped).Seconds())
+		if err := r.observe(ctx, gap); err != nil {
 			return err
 		}
 	}
-	return r.observe(ctx, r.fleet.ttl-r.fleet.restartGap)
+	return r.observe(ctx, r.fleet.ttl-gap)
 }
 
 // surge connects the rest of the fleet at once, from new processes.

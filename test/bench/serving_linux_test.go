@@ -83,7 +83,7 @@ func startServing(b *testing.B) *servingRun {
 	b.Cleanup(func() { _ = s.close() }) // it kills the nodes
 	err := c.issueCertificates()
 	if err == nil {
-		err = c.startCoordd(b.Context(), s, daemons.BuildForTest(b, daemons.CoorddPackage), false)
+		err = c.startCoordd(b.Context(), s, &bench{options: options{coordd: daemons.BuildForTest(b, daemons.CoorddPackage), engine: "raft"}}, false)
 	}
 	if err != nil {
 		b.Fatal(err)

@@ -21,6 +21,10 @@
 //	make cluster-sim CASE='seed=1 engine=etcd-external only=etcd-traffic'
 //	make cluster-sim CASE='seed=1 engine=etcd-external only=etcd-backlog'
 //
+// Another case takes a fleet of the given size through three rolling restarts in a row:
+//
+//	make cluster-sim CASE='seed=1 only=fleet-restarts-3000'
+//
 // A search that injects at least 200,000 faults must be complete. It fails unless it has exercised every state
 // machine command, op and result code, received a successful response to every RPC, passed every scenario of package
 // contract, and reached every rare situation that package world counts for the engine. The commands, ops, codes and RPCs are derived

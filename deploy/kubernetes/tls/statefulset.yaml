@@ -16,7 +16,6 @@ spec:
     type: RollingUpdate
     rollingUpdate:
       maxUnavailable: 1
-  minReadySeconds: 5
   selector:
     matchLabels:
       app.kubernetes.io/name: coordd

@@ -80,9 +80,9 @@
 // has one core, on which handshakes and requests compete with Raft (cpu.go). 20 to 50 Go clients with mutual TLS each
 // hold a lock and stand for 50 real clients. Clients, replication and the state machine use no CPU time.
 //
-// No client may lose its lock when one node fails, in a rolling restart, or while 2,000 more clients connect. Those
-// must not cause a leader change either. An overload, such as throttled CPUs, may cost locks, but all clients must hold
-// theirs again within settleLimit of its end.
+// No client may lose its lock when one node fails, in rolling restarts that wait only for /readyz (fleetrestarts.go), or
+// while 2,000 more clients connect. Those must not cause a leader change either. An overload, such as throttled CPUs,
+// may cost locks, but all clients must hold theirs again within settleLimit of its end.
 //
 // # What is checked
 //

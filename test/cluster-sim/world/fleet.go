@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -22,9 +23,6 @@ const (
 	// surgeSize is the number of further clients that connect at the same moment.
 	surgeSize = 2000 / fleetScale
 
-	restartGap = 2 * time.Millisecond  // per real client, between the nodes of a rolling restart
-	rolloutGap = 25 * time.Millisecond // per real client, between rolling restarts
-
 	fleetSteps = 4                // per run
 	fleetTTL   = 10 * time.Second // the client's default
 )
@@ -33,7 +31,6 @@ const (
 type fleet struct {
 	holders    []*holder // that are running
 	started    int
-	restarted  time.Time    // when the last rolling restart ended
 	handshakes atomic.Int64 // parts of handshakes that the nodes have computed in this step
 	overloaded atomic.Bool  // holders may lose their locks
 }
@@ -49,7 +46,7 @@ func fleetFaults() []fault {
 		{"fleet: kill", 3, false, (*world).kill},
 		{"fleet: pause", 2, false, (*world).pauseNode},
 		{"fleet: isolate", 1, false, (*world).isolate},
-		{"fleet: rolling restart", 2, false, (*world).restartGradually},
+		{"fleet: rolling restart", 2, false, (*world).restartWhenReady},
 		{"fleet: hasty restart", 1, true, (*world).restartHastily},
 		{"fleet: surge", 2, false, (*world).surge},
 		{"fleet: throttle", 2, true, (*world).throttle},
@@ -67,20 +64,27 @@ func fleetStep(seed uint64, number int) step {
 	}
 }
 
-func (p *plan) hasFleet() bool { return p.procedure != nil && p.procedure.name == fleetName }
+func (p *plan) hasFleet() bool {
+	return p.procedure != nil && strings.HasPrefix(p.procedure.name, fleetName)
+}
 
-// serveFleet starts a fleet gradually, and checks it after each step.
-func (w *world) serveFleet() {
+// startFleet forms a cluster, and starts the given number of clients gradually.
+func (w *world) startFleet(size int) {
 	w.formCluster()
 	w.awaitMembers()
-	size := minFleet + rand.New(rand.NewPCG(w.seed, 0)).IntN(maxFleet-minFleet+1)
 	w.notef("", "%d clients stand for %d", size, size*fleetScale)
-	defer w.stopHolders(0)
 	for range size {
 		w.startHolder()
 		w.pass(fleetTTL/time.Duration(size), 0)
 	}
 	w.awaitFleet(0)
+}
+
+// serveFleet checks a fleet after each step.
+func (w *world) serveFleet() {
+	size := minFleet + rand.New(rand.NewPCG(w.seed, 0)).IntN(maxFleet-minFleet+1)
+	defer w.stopHolders(0)
+	w.startFleet(size)
 	for i := 0; i < len(w.plan.steps) && !w.hasFailed(); i++ {
 		s := &w.plan.steps[i]
 		w.fleet.overloaded.Store(s.fault.slows)
@@ -150,30 +154,6 @@ func (w *world) stopHolders(n int) {
 		h.terminate()
 	}
 	w.fleet.holders = w.fleet.holders[:n]
-}
-
-// restartGradually leaves time for the fleet's handshakes, as docs/reliability.md requires.
-func (w *world) restartGradually(*step, *server) effect {
-	clients := time.Duration(len(w.fleet.holders)) * fleetScale
-	w.pass(max(0, time.Until(w.fleet.restarted.Add(clients*rolloutGap))), 0)
-	return w.restartInTurn(clients * restartGap)
-}
-
-func (w *world) restartHastily(*step, *server) effect { return w.restartInTurn(0) }
-
-// restartInTurn restarts each node, and waits for the given time after it has caught up.
-func (w *world) restartInTurn(gap time.Duration) effect {
-	for _, s := range w.shuffled(w.servers) {
-		w.notef(s.host, "gets SIGTERM in a rolling restart")
-		w.restartNode(s)
-		index := w.appliedByAny()
-		if !w.await(settleLimit, func() bool { return s.applied() > index }) {
-			w.failf("catching up", "%s has not applied entry %d within %v of its restart.", s.host, index+1, settleLimit)
-		}
-		w.pass(gap, 0)
-	}
-	w.fleet.restarted = time.Now()
-	return effect{text: "all nodes have been restarted, " + short(gap) + " apart"}
 }
 
 // surge checks that new clients all get in, and that their handshakes do not cost the leader its term.

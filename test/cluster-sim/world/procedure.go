@@ -50,7 +50,7 @@ func chooseProcedure(c trial.Case) *procedure {
 	if i := slices.IndexFunc(all, func(p procedure) bool { return p.name == c.Only }); i >= 0 {
 		return &all[i]
 	}
-	return nil
+	return restartsProcedure(c.Only)
 }
 
 // prepareProcedure completes the plan. The nodes get the default settings, and the faults leave the membership alone.
