@@ -269,7 +269,7 @@ func (s *Server) Ready() error {
 	}
 	engine := s.cfg.Log.Engine()
 	if err := engine.Trouble(); err != nil {
-		return err
+		return s.withMoveAdvice(err)
 	}
 	if _, why := s.closure(); why != nil {
 		return why
@@ -281,7 +281,7 @@ func (s *Server) Ready() error {
 	case !slices.ContainsFunc(engine.Members(), isThis):
 		return errors.New("not a member of the cluster")
 	case leadership.LeaderID == "":
-		return errors.New("no leader is known")
+		return s.withMoveAdvice(errors.New("no leader is known"))
 	case !state.CaughtUp:
 		return errors.New("not caught up with the log")
 	case s.cfg.Replica.ClusterID() == "":
@@ -293,6 +293,13 @@ func (s *Server) Ready() error {
 		return err
 	}
 	return s.cfg.Replica.State().RestoreWait()
+}
+
+func (s *Server) withMoveAdvice(reason error) error {
+	if advice := s.cfg.MoveAdvice(); advice != "" {
+		return fmt.Errorf("%w; %s", reason, advice)
+	}
+	return reason
 }
 
 // Stop shuts the server down gracefully. It marks the health checks as failing, transfers leadership to
