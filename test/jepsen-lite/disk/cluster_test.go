@@ -48,7 +48,7 @@ func newTestCluster(t *testing.T, binary string, nodes int, flags ...string) *te
 		testenv.Must(t, err)
 	}
 	t.Logf("POWER_SEED=%d", seed)
-	ctx, cancel := context.WithTimeout(t.Context(), 5*timeout+extraTime(t))
+	ctx, cancel := context.WithTimeout(t.Context(), 5*timeout+extraTime(t)+sweepTime())
 	t.Cleanup(cancel)
 	c := &testCluster{t: t, ctx: ctx, random: rand.New(rand.NewPCG(seed, 1))}
 	dir := t.TempDir()

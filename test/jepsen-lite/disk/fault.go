@@ -29,10 +29,12 @@ const (
 	Remove
 	// Open opens an existing file for writing.
 	Open
+	// Lookup resolves one name in a path. Every system call that takes a path begins with lookups.
+	Lookup
 	// Read is every other operation.
 	Read
 	// All are all kinds.
-	All = Sync | Write | Create | Remove | Open | Read
+	All = Sync | Write | Create | Remove | Open | Lookup | Read
 )
 
 // A Fault says how operations fail or are delayed.
@@ -42,6 +44,9 @@ type Fault struct {
 	// the disk matches, and all files below directories whose path matches. If it is empty, the
 	// fault applies to all files.
 	Files string
+	// Match, if it is not nil, must also return true. It gets the path from the root of the disk. Its
+	// calls are serialized.
+	Match func(op Op, path string) bool
 	// Delay is added to each operation. With Stall, operations hang until the fault is removed.
 	Delay time.Duration
 	Stall bool
@@ -123,7 +128,7 @@ func (fs *faults) matching(op Op, findPath func() string) []*activeFault {
 	defer fs.mu.Unlock()
 	var matching []*activeFault
 	for _, g := range fs.all {
-		if g.Ops&op == 0 || !matchesPath(g.Files, path) {
+		if g.Ops&op == 0 || !matchesPath(g.Files, path) || g.Match != nil && !g.Match(op, path) {
 			continue
 		}
 		if g.seen++; g.seen <= g.After || g.Times > 0 && g.seen > g.After+g.Times {

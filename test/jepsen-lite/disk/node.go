@@ -73,7 +73,7 @@ func fillAttr(out *fuse.Attr, st *unix.Stat_t) {
 
 // Lookup implements fs.NodeLookuper.
 func (n *node) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
-	if errno := n.disk.injectFaults(ctx, Read, n, name); errno != 0 {
+	if errno := n.disk.injectFaults(ctx, Lookup, n, name); errno != 0 {
 		return nil, errno
 	}
 	n.disk.names.mu.Lock() // a rename in progress must not be visible
