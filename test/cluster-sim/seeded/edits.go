@@ -28,6 +28,8 @@ var (
 
 // Edits returns the changes to Go's sources, which are in the directory src. The paths are relative to it.
 func Edits(src string) ([]overlay.Edit, error) {
+	const inlineHash = "if memHashAESImplemented && UseAeshash {" // the functions for small keys do not call the type's hasher
+	hashes := strings.NewReplacer("typ.Hasher(", "seededHash(typ, ", inlineHash, "if seededCollides(typ, m.seed) { hash = 0 } else "+inlineHash)
 	var edits []overlay.Edit
 	for _, name := range []string{"map", "table", "runtime", "runtime_fast32", "runtime_fast64"} {
 		file := "internal/runtime/maps/" + name + ".go"
@@ -35,7 +37,7 @@ func Edits(src string) ([]overlay.Edit, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read Go's sources: %w", err)
 		}
-		edits = append(edits, overlay.Edit{File: file, New: strings.ReplaceAll(string(text), "typ.Hasher(", "seededHash(typ, ")})
+		edits = append(edits, overlay.Edit{File: file, New: hashes.Replace(string(text))})
 	}
 	return slices.Concat(edits, tableEdits(), singleEdits()), nil
 }
