@@ -108,6 +108,9 @@ func TestMemberOutlivesItsData(t *testing.T) {
 		if header, err := nodes[0].save(t, &coordv1.SaveSnapshotRequest{}); err == nil {
 			t.Errorf("the node has sent an outdated backup: %+v", header)
 		}
+		if header, err := nodes[0].save(t, &coordv1.SaveSnapshotRequest{Stale: true}); err != nil || header.Cluster != nodes[1].identity.ClusterID() {
+			t.Errorf("the stale backup is %+v, %v", header, err)
+		}
 		nodes[2].stop(t)
 		nodes[1].wantUnready(t, "no leader")
 		nodes[0].stopWithoutData(t)

@@ -1300,7 +1300,10 @@ func (x *FinishUpgradeResponse) GetMachineVersion() uint64 {
 }
 
 type SaveSnapshotRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Allows a node that has lost its data directory to send the state in its memory, although the other
+	// members may have continued without it. Other nodes ignore the field.
+	Stale         bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1333,6 +1336,13 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
 	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *SaveSnapshotRequest) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
 }
 
 type SaveSnapshotResponse struct {
@@ -1801,8 +1811,9 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\x14FinishUpgradeRequest\"z\n" +
 	"\x15FinishUpgradeResponse\x128\n" +
 	"\x18previous_machine_version\x18\x01 \x01(\x04R\x16previousMachineVersion\x12'\n" +
-	"\x0fmachine_version\x18\x02 \x01(\x04R\x0emachineVersion\"\x15\n" +
-	"\x13SaveSnapshotRequest\"*\n" +
+	"\x0fmachine_version\x18\x02 \x01(\x04R\x0emachineVersion\"+\n" +
+	"\x13SaveSnapshotRequest\x12\x14\n" +
+	"\x05stale\x18\x01 \x01(\bR\x05stale\"*\n" +
 	"\x14SaveSnapshotResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"I\n" +
 	"\x16RestoreSnapshotRequest\x12\x12\n" +

@@ -160,6 +160,7 @@ func writeFailure(name string, err error) error {
 
 func snapshotSaveCommand(a *app.App) *cobra.Command {
 	var force bool
+	var req coordv1.SaveSnapshotRequest
 	cmd := &cobra.Command{
 		Use:   "save [--force] FILE",
 		Short: "Back up the cluster's state to a file",
@@ -187,19 +188,20 @@ Exit codes:
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == stdio {
-				return saveToStdout(cmd.Context(), a)
+				return saveToStdout(cmd.Context(), a, &req)
 			}
-			return saveToFile(cmd.Context(), a, args[0], force)
+			return saveToFile(cmd.Context(), a, &req, args[0], force)
 		},
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "overwrite FILE if it exists")
+	cmd.Flags().BoolVar(&req.Stale, "stale", false, "accept the state in the memory of a node that has lost its data directory, which may be out of date")
 	return cmd
 }
 
 // saveToStdout writes a backup to standard output, verifying it along the way. Corruption is detected only
 // after the data has been written, so a script must check the exit code.
-func saveToStdout(ctx context.Context, a *app.App) error {
-	return receiveBackup(ctx, a, stdio, func(r io.Reader) error {
+func saveToStdout(ctx context.Context, a *app.App, req *coordv1.SaveSnapshotRequest) error {
+	return receiveBackup(ctx, a, req, stdio, func(r io.Reader) error {
 		h, size, err := verifyBackup(a, "saving", io.TeeReader(r, a.ResultWriter()))
 		if err == nil {
 			fmt.Fprintf(a.Stderr, "coordctl: saved %s\n", newBackupJSON(stdio, h, size))
@@ -208,13 +210,13 @@ func saveToStdout(ctx context.Context, a *app.App) error {
 	})
 }
 
-func saveToFile(ctx context.Context, a *app.App, path string, force bool) error {
+func saveToFile(ctx context.Context, a *app.App, req *coordv1.SaveSnapshotRequest, path string, force bool) error {
 	f, err := durable.Create(path, force)
 	if err != nil {
 		return writeFailure(path, err)
 	}
 	defer f.Close()
-	return receiveBackup(ctx, a, path, func(r io.Reader) error { return writeBackup(a, f, path, r) })
+	return receiveBackup(ctx, a, req, path, func(r io.Reader) error { return writeBackup(a, f, path, r) })
 }
 
 func writeBackup(a *app.App, f *durable.File, path string, r io.Reader) error {
@@ -237,9 +239,9 @@ func writeBackup(a *app.App, f *durable.File, path string, r io.Reader) error {
 
 // receiveBackup downloads a backup and calls save to write it to path. It calls save at most once:
 // after the first bytes arrive, the download can no longer fail over to another node.
-func receiveBackup(ctx context.Context, a *app.App, path string, save func(io.Reader) error) error {
+func receiveBackup(ctx context.Context, a *app.App, req *coordv1.SaveSnapshotRequest, path string, save func(io.Reader) error) error {
 	receive := func(ctx context.Context, try *app.Attempt) error {
-		stream, err := coordv1.NewClusterServiceClient(try.Conn).SaveSnapshot(ctx, &coordv1.SaveSnapshotRequest{})
+		stream, err := coordv1.NewClusterServiceClient(try.Conn).SaveSnapshot(ctx, req)
 		r := &saveReader{stream: stream, idle: try.Idle, timeout: time.Duration(a.Timeout), err: err}
 		if _, err := r.Read(nil); err != nil {
 			return err
@@ -256,7 +258,8 @@ func receiveBackup(ctx context.Context, a *app.App, path string, save func(io.Re
 	}
 	err := a.WithNodes(func(n *app.Nodes) error { return n.Stream(ctx, "snapshot save "+humanize.Quote(path), receive) })
 	if f, ok := errors.AsType[*app.Failure](err); ok && app.ReasonOf(f.Err) == coordv1.Reason_REASON_NO_LEADER {
-		f.Hint = "try again; if a majority of nodes is permanently lost, back up a surviving node's data directory with coordd snapshot"
+		f.Hint = "try again; if a majority of nodes is permanently lost, back up a surviving node's data directory with coordd snapshot. " +
+			"If the data directories were deleted, keep the nodes running and pass --stale"
 	}
 	return err
 }
