@@ -42,7 +42,10 @@ func (n *Node) openIdentity(ctx context.Context) (err error) {
 	if !joinsOthers || !n.identity.IsOnlyMember() {
 		return nil
 	}
-	engineDir, history := n.readHistory(ctx)
+	engineDir, history, err := n.readHistory(ctx)
+	if err != nil {
+		return errors.Join(fmt.Errorf("read the history of this node's cluster: %w", err), n.identity.Close())
+	}
 	n.alwaysSingle = history.alwaysSingle
 	if !history.unused {
 		return nil
@@ -64,29 +67,30 @@ func (n *Node) openIdentity(ctx context.Context) (err error) {
 	return err
 }
 
-// readHistory returns the cluster's history and the engine's directory. If it cannot read the data, it returns
-// an empty history. The error is reported later, when the engine reads the same data.
-func (n *Node) readHistory(ctx context.Context) (engineDir string, h clusterHistory) {
+// readHistory returns the cluster's history and the engine's directory. If the data is missing, damaged or in a newer
+// format, it returns an empty history, because the engine reports that when it reads the same data. Any other error
+// might not occur again, and the node would then serve clients without having checked for conflicts.
+func (n *Node) readHistory(ctx context.Context) (engineDir string, h clusterHistory, err error) {
 	raftDir, etcdDir := n.identity.RaftDir(), n.identity.EtcdDir()
 	switch {
 	case n.cfg.usesExternalEtcd():
-		return raftDir, clusterHistory{}
+		return raftDir, clusterHistory{}, nil
 	case n.identity.Phase() == peer.PhaseDecided && !dirExists(raftDir) && !dirExists(etcdDir):
-		return raftDir, clusterHistory{alwaysSingle: true, unused: true} // the node stopped before it had a log
+		return raftDir, clusterHistory{alwaysSingle: true, unused: true}, nil // the node stopped before it had a log
 	case n.cfg.Engine == EngineEtcd:
-		return etcdDir, n.readEtcdHistory(ctx)
+		return etcdDir, n.readEtcdHistory(ctx), nil // checkConflicts asks the running member again
 	case !dirExists(raftDir) || checkMachineFormat(raftDir) != nil:
-		return raftDir, clusterHistory{} // OpenDisk would change the directory
+		return raftDir, clusterHistory{}, nil // OpenDisk would change the directory
 	}
 	disk, err := n.ports.OpenDisk(raftDir, n.engineLogger)
-	if err != nil {
-		return raftDir, clusterHistory{}
+	if err == nil {
+		h, err = scanRaftLog(disk)
+		err = errors.Join(err, disk.Close())
 	}
-	h, err = scanRaftLog(disk)
-	if closeErr := disk.Close(); err != nil || closeErr != nil {
-		return raftDir, clusterHistory{}
+	if errors.Is(err, hraft.ErrDamaged) || errors.Is(err, raftstore.ErrNewerFormat) {
+		return raftDir, clusterHistory{}, nil
 	}
-	return raftDir, h
+	return raftDir, h, err
 }
 
 // scanRaftLog derives the cluster's history from the whole log. Entry 1 holds the initial configuration, and

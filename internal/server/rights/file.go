@@ -19,7 +19,6 @@ import (
 
 // Limits of a credentials file.
 const (
-	maxFileSize   = 8 << 20 // bytes
 	maxRules      = 10_000
 	maxPrincipals = 10_000
 	maxNameLength = 256 // bytes
@@ -95,9 +94,6 @@ func (p *policy) ownerOf(token hash) (string, error) {
 // parse parses the content of a credentials file. Relative paths in the file are resolved against dir. The error
 // lists up to maxErrors problems.
 func parse(data []byte, dir string) (*policy, error) {
-	if len(data) > maxFileSize {
-		return nil, fmt.Errorf("the file has %d bytes, more than the allowed %d", len(data), maxFileSize)
-	}
 	doc, err := input.ParseJSON(data)
 	if err != nil {
 		return nil, err

@@ -1,7 +1,6 @@
 package rights
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coordd.dev/internal/input"
 	"coordd.dev/internal/server/oidc"
 )
 
@@ -263,18 +263,15 @@ func (r *Rights) readFile() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info.Size() > maxFileSize {
-		return nil, fmt.Errorf("%s has %d bytes, more than the allowed %d", r.path, info.Size(), maxFileSize)
-	}
 	readAt := time.Now()
-	var data bytes.Buffer
-	if _, err := data.ReadFrom(f); err != nil {
+	data, err := input.ReadAll(f)
+	if err != nil {
 		return nil, err
 	}
 	// Group read access is allowed, because that is how Kubernetes shares a volume with a non-root container.
 	if m := info.Mode().Perm(); m&0o037 != 0 && (r.info == nil || r.info.Mode().Perm() != m) {
 		r.logger.Warn("credentials file is accessible to other users; run chmod 600 on it", "file", r.path, "mode", m)
 	}
-	r.info, r.readAt, r.sum = info, readAt, sha256.Sum256(data.Bytes())
-	return data.Bytes(), nil
+	r.info, r.readAt, r.sum = info, readAt, sha256.Sum256(data)
+	return data, nil
 }
