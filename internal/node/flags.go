@@ -52,7 +52,7 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.Var((*lowercaseFlag)(&c.LogFormat), "log-format", "log format: `text|json`")
 	AddLogLevelFlag(f, &c.LogLevel)
 	f.Var((*singleFileFlag)(&c.CredentialsFile), "credentials-file", "JSON `file` of tokens and permissions, reloaded when it changes. If unset, every client has full access")
-	f.BoolVar(&c.MetricsAuth, "metrics-auth", false, "serve /metrics and /debug/pprof only to principals with the read permission on cluster. Metrics contain the names of principals and channels")
+	f.BoolVar(&c.MetricsAuth, "metrics-auth", false, "serve /metrics only to principals with the read permission on cluster. By default, other callers get the metrics without protected names")
 	f.StringVar(&c.AuditLog, "audit-log", "", "write an audit log of denied calls, administrative changes and new sessions to this `file`, or to stderr. SIGHUP reopens the file")
 	f.BoolVar(&c.AuditAll, "audit-all", false, "also write allowed reads and acquisitions to the audit log")
 	f.IntVar(&c.MaxStreamsPerClient, "max-streams-per-client", 0,
