@@ -89,8 +89,8 @@ func (c *conn) handshake(ctx context.Context, h *certs.Handshaker, conf *tls.Con
 // no request arrives in time, it sends GOAWAY, so that the client reconnects when it has a request to send. If
 // peekRequest guessed the protocol instead, the client's pool could be left with a connection to the wrong server.
 //
-// Many clients send no request until they have received the server's settings, so peekRequest sends an
-// empty SETTINGS frame. It removes the client's acknowledgement from the bytes that are replayed, because
+// Many clients send no request until they have received the server's settings, so peekRequest sends a
+// SETTINGS frame. It removes the client's acknowledgement from the bytes that are replayed, because
 // the HTTP server would treat it as a protocol error. The gRPC server ignores acknowledgements.
 func (c *conn) peekRequest() (isHTTP bool, err error) {
 	var ahead bytes.Buffer
@@ -100,7 +100,8 @@ func (c *conn) peekRequest() (isHTTP bool, err error) {
 	framer.SetMaxReadFrameSize(maxFrameBytes)
 	framer.MaxHeaderListSize = maxHeaderBytes
 	framer.ReadMetaHeaders = hpack.NewDecoder(headerTableBytes, nil)
-	if err := framer.WriteSettings(); err != nil {
+	// The HTTP server sends this setting, and RFC 9218 forbids changing it after the first SETTINGS frame.
+	if err := framer.WriteSettings(http2.Setting{ID: http2.SettingNoRFC7540Priorities, Val: 1}); err != nil {
 		return false, err
 	}
 	if _, err := io.CopyN(io.Discard, in, int64(len(http2.ClientPreface))); err != nil {

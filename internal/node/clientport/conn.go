@@ -1,7 +1,6 @@
 package clientport
 
 import (
-	"context"
 	"crypto/tls"
 	"net"
 	"net/http"
@@ -36,36 +35,20 @@ func (c *conn) Read(p []byte) (int, error) {
 // request that it has not fully read.
 func (c *conn) CloseWrite() error { return certs.CloseWrite(c.Conn) }
 
-// A securedConn tells the gRPC server that the TLS handshake is complete. The HTTP server gets a plain
-// conn instead, because it serves HTTP/2 only on a *tls.Conn or on a connection that appears to be
-// unencrypted.
+// A securedConn tells a server that the TLS handshake is complete.
 type securedConn struct{ *conn }
 
 // ConnectionState returns the result of the handshake.
 func (c securedConn) ConnectionState() tls.ConnectionState { return *c.state }
 
-type stateKey struct{}
-
-// Configure prepares s to serve the listener returned by Port.HTTP. It enables HTTP/1 and HTTP/2, sets
-// each request's TLS field from its connection, and keeps Shutdown from waiting for connections that have
-// not sent a request. Set s.Handler before calling Configure.
+// Configure prepares s to serve the listener returned by Port.HTTP. It enables HTTP/1 and HTTP/2, and keeps
+// Shutdown from waiting for connections that have not sent a request.
 func Configure(s *http.Server) {
 	s.Protocols = new(http.Protocols)
 	s.Protocols.SetHTTP1(true)
+	s.Protocols.SetHTTP2(true)
 	s.Protocols.SetUnencryptedHTTP2(true)
-	s.ConnContext = func(ctx context.Context, accepted net.Conn) context.Context {
-		if c, ok := accepted.(*conn); ok {
-			return context.WithValue(ctx, stateKey{}, c.state)
-		}
-		return ctx
-	}
 	closeUnusedAtShutdown(s)
-	next := s.Handler
-	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		withState := *r
-		withState.TLS, _ = r.Context().Value(stateKey{}).(*tls.ConnectionState)
-		next.ServeHTTP(w, &withState)
-	})
 }
 
 // closeUnusedAtShutdown changes the shutdown of s so that it also closes connections that have never sent a request.

@@ -24,8 +24,8 @@ type Port struct {
 // Split starts accepting connections from l, and takes ownership of l. A nil conf disables TLS. Otherwise
 // conf must offer the protocols h2 and http/1.1, in that order.
 //
-// With TLS, the connections passed to the gRPC server have a ConnectionState method, like a tls.Conn. The
-// HTTP server must be prepared with Configure.
+// With TLS, the connections passed to the servers have a ConnectionState method, like a tls.Conn. The HTTP
+// server must be prepared with Configure.
 func Split(l net.Listener, conf *tls.Config, h *certs.Handshaker) *Port {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &Port{listener: l, tls: conf, handshaker: h, gate: newGate(), grpc: newQueue(l.Addr()), http: newQueue(l.Addr()), cancel: cancel}
@@ -76,7 +76,8 @@ func (p *Port) dispatch(ctx context.Context, raw net.Conn) {
 	to, conn := p.grpc, net.Conn(c)
 	if isHTTP {
 		to = p.http
-	} else if c.state != nil {
+	}
+	if c.state != nil {
 		conn = securedConn{c}
 	}
 	if !to.put(accepted{conn: conn}) {
