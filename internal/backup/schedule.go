@@ -115,7 +115,8 @@ func (s *Schedule) write(ctx context.Context, now time.Time) error {
 		return fmt.Errorf("create directory: %w", err)
 	}
 	path := filepath.Join(s.cfg.Dir, now.UTC().Format(nameLayout)+s.nameSuffix())
-	f, err := durable.Create(path, false)
+	// Only this node uses the name. An exclusive rename could leave an empty file on a disk without hard links.
+	f, err := durable.Create(path, true)
 	if err != nil {
 		return err
 	}

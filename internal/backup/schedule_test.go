@@ -140,16 +140,3 @@ func TestFailedAttemptsChangeNothing(t *testing.T) {
 		})
 	}
 }
-
-func TestScheduleKeepsFileThatAppears(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg := hourly(t)
-		cfg.Write = func(ctx context.Context, w io.Writer) error {
-			putFiles(t, cfg.Dir, takenAt("0000"))
-			return writeEmpty(ctx, w)
-		}
-		if got := runFor(t, cfg, time.Minute); !strings.Contains(got.Failure, "exists") {
-			t.Errorf("the status is %+v, want a failure", got)
-		}
-	})
-}
