@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"regexp"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -99,20 +98,7 @@ func exitCode(err error, stderr io.Writer) int {
 // A usageError is a mistake in the command line or the settings.
 type usageError struct{ err error }
 
-// Error replaces strconv's messages, which name Go functions, with a description of the expected
-// value.
-func (e *usageError) Error() string {
-	text := e.err.Error()
-	for _, r := range []struct{ parser, want string }{
-		{`strconv\.ParseBool: parsing "([^"\\]|\\.)*": invalid syntax`, "must be true or false"},
-		{`strconv\.\w+: parsing "([^"\\]|\\.)*": invalid syntax`, "must be a whole number"},
-		{`strconv\.\w+: parsing "([^"\\]|\\.)*": `, ""},
-	} {
-		text = regexp.MustCompile(r.parser).ReplaceAllString(text, r.want)
-	}
-	return text
-}
-
+func (e *usageError) Error() string { return e.err.Error() }
 func (e *usageError) Unwrap() error { return e.err }
 
 // rootCommand returns the top-level command. Without a subcommand, it behaves like "coordd serve". program is the

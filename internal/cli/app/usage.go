@@ -68,9 +68,6 @@ func ArgError(cmd *cobra.Command, err error) *Failure {
 // suggests the coordctl equivalent.
 func FlagError(cmd *cobra.Command, err error) *Failure {
 	f := UsageError(cmd, err.Error())
-	if number, ok := errors.AsType[*strconv.NumError](err); ok {
-		f.Reason = strings.Replace(f.Reason, number.Error(), number.Err.Error(), 1) // drop the Go function name
-	}
 	flag, unknown := strings.CutPrefix(err.Error(), "unknown flag: --")
 	if !unknown {
 		if _, flag, unknown = strings.Cut(err.Error(), "unknown shorthand flag: "); !unknown {

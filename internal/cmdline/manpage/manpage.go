@@ -116,7 +116,7 @@ func (r *roff) flags(title string, flags *pflag.FlagSet) {
 		one := pflag.NewFlagSet("", pflag.ContinueOnError)
 		one.AddFlag(f)
 		if flag, usage, ok := strings.Cut(strings.TrimSpace(one.FlagUsages()), "   "); ok {
-			r.item(flag, strings.TrimSpace(usage))
+			r.item(strings.TrimSuffix(flag, "[=true|false]"), strings.TrimSpace(usage))
 		}
 	})
 }

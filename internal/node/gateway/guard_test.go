@@ -63,6 +63,7 @@ func TestSlowBodyIsRefused(t *testing.T) {
 				_ = conn.Close()
 				_ = srv.Close()
 				<-served
+				time.Sleep(time.Second) // the server lingers before it closes a connection with an unread body
 			})
 		})
 	}

@@ -60,7 +60,7 @@ func TestFaultsAreReported(t *testing.T) {
 		{`{`, "line 1: unexpected end of file"},
 		{``, "line 1: the file is empty"},
 		{`[]`, "line 1: the file must contain an object, not a JSON array"},
-		{`{"principals": [{"name": "a", "tokens": ["x"]}]}`, "line 1: principals.tokens cannot be a JSON string"},
+		{`{"principals": [{"name": "a", "tokens": ["x"]}]}`, "line 1: principals.0.tokens.0 cannot be a JSON string"},
 		{"{\n\"principals\": 5}", "line 2: "},
 		{"{\n\n\"principal\": []}", `line 3: the file: unknown field "principal"; use principals`},
 		{"{\"principals\": [{\"name\": \"a\", \"tokens\": [{\n\"name\": \"x\"}]}\n]}", `line 2: principals[0] (a).tokens[0]: unknown field "name"`},
