@@ -19,8 +19,8 @@ import (
 // cannot tell these apart.
 const closedHint = "the node may be waiting for its peers: check its log or /readyz, and make sure that this is its client port (7600 by default)"
 
-// probeTimeout limits how long [App.diagnose] delays the exit.
-const probeTimeout = time.Second
+// probeTimeout limits how long [App.diagnose] delays the exit. It allows for a handshake with a busy node.
+const probeTimeout = 3 * time.Second
 
 // connectionHint suggests a fix for a connection failure.
 func connectionHint(fault certs.Fault) string {
