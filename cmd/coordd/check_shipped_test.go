@@ -28,7 +28,7 @@ func enterSite(t *testing.T) (read func(name string) string) {
 	from, to := time.Now().Add(-time.Hour), time.Now().AddDate(1, 0, 0)
 	ca, err := certs.NewAuthority("test", from, to)
 	testenv.Must(t, err)
-	pair, err := ca.Issue(certs.Subject{Name: "node", Hosts: []string{"10.0.0.1", "10.0.0.4"}, NotBefore: from, NotAfter: to})
+	pair, err := ca.Issue(certs.Subject{Name: "node", Hosts: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"}, NotBefore: from, NotAfter: to})
 	testenv.Must(t, err)
 	for name, content := range map[string][]byte{
 		"ca.pem": ca.Cert, "etcd-ca.pem": ca.Cert, "node.pem": pair.Cert, "node-key.pem": pair.Key, "etcd.password": []byte("secret"),

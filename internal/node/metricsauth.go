@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"coordd.dev/internal/certs"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/oidc"
@@ -43,9 +42,7 @@ func (a *access) namesFor(principal string) nameFilter {
 	return func(label, name string) bool {
 		switch label {
 		case labelChannel:
-			channel := rights.Resource{Kind: rights.Kind(core.Channel), Name: name}
-			readsChannel, _ := a.rights.Authorize(principal, rights.Read, channel)
-			return readsChannel || readsCluster && !a.rights.Denies(principal, rights.Read, channel)
+			return a.rights.MayMonitor(principal, name)
 		case labelClient:
 			client := quota.Client(name)
 			return readsCluster || client == quota.Cluster || principal != "" && client.Principal() == principal

@@ -105,9 +105,9 @@ func TestTLSFaults(t *testing.T) {
 		{peers[4:], "--peer-trusted-ca-file without --peer-cert-file and --peer-key-file"},
 		{peers, ""},
 		{append([]string{"--listen-peer", "10.0.0.1:7601"}, peers...), ""},
-		{append([]string{"--listen-client", "10.0.0.1:7600"}, peers...), "Set --cert-file and --key-file, or listen on 127.0.0.1"},
+		{append([]string{"--listen-client", "10.0.0.1:7600"}, peers...), "Set --cert-file and --key-file, and either"},
 		{[]string{"--listen-peer", "10.0.0.1:1", "--cert-file", "c", "--key-file", "k"}, "Set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"},
-		{[]string{"--listen-client", "10.0.0.1:1", "--listen-admin", "10.0.0.1:2", "--cert-file", "c", "--key-file", "k"}, ""},
+		{[]string{"--listen-client", "10.0.0.1:1", "--listen-admin", "10.0.0.1:2", "--cert-file", "c", "--key-file", "k", "--credentials-file", "r"}, ""},
 	} {
 		t.Run(strings.Join(tt.args, " "), func(t *testing.T) { wantConfigError(t, tt.args, tt.want) })
 	}

@@ -152,8 +152,7 @@ func formatBugs() []bug {
 	const dir, tests = "raftstore/hraft/", "raftstore/hraft "
 	return []bug{
 		{"raft-later", "data of a later version count as damaged", tests + "TestLaterFormats", []edit{{
-			dir + "formats.go", "errors.Is(err, raftstore.ErrNewerFormat) {\n			return err\n		}\n	}\n	return nil\n}\n\nfunc checkEndMark",
-			"errors.Is(err, raftstore.ErrNewerFormat) {\n			return nil\n		}\n	}\n	return nil\n}\n\nfunc checkEndMark",
+			dir + "formats.go", "errors.Is(err, raftstore.ErrNewerFormat) || isSystemError(err) {", "isSystemError(err) {",
 		}}},
 		{"raft-later-leader", "an entry of a later version is stored", tests + "TestLaterLeader", []edit{{
 			dir + "transport.go", "		err := checkEntryFormat(l)\n", "		err := error(nil)\n",

@@ -258,8 +258,8 @@ func receiveBackup(ctx context.Context, a *app.App, req *coordv1.SaveSnapshotReq
 	}
 	err := a.WithNodes(func(n *app.Nodes) error { return n.Stream(ctx, "snapshot save "+humanize.Quote(path), receive) })
 	if f, ok := errors.AsType[*app.Failure](err); ok && app.ReasonOf(f.Err) == coordv1.Reason_REASON_NO_LEADER {
-		f.Hint = "try again; if a majority of nodes is permanently lost, back up a surviving node's data directory with coordd snapshot. " +
-			"If the data directories were deleted, keep the nodes running and pass --stale"
+		f.Hint = "try again; if data directories were deleted, keep their nodes running and pass --stale; " +
+			"if a majority of nodes is permanently lost, back up a surviving node's data directory with coordd snapshot"
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/input"
 	"coordd.dev/internal/server/oidc"
 )
@@ -175,10 +176,16 @@ func (r *Rights) HasPrincipal(principal string) bool {
 	return ok
 }
 
-// Denies reports whether a deny rule forbids a verb on a resource, as opposed to no rule allowing it.
-func (r *Rights) Denies(principal string, v Verb, on Resource) bool {
-	by, _ := r.policy().decide(principal, v, on)
-	return by.denies()
+// MayMonitor reports whether a principal may see a channel's name in the metrics. It must be able to read either the
+// channel, or the cluster without a deny rule that hides the channel.
+func (r *Rights) MayMonitor(principal, channel string) bool {
+	on := Resource{Kind: Kind(core.Channel), Name: channel}
+	if ok, _ := r.Authorize(principal, Read, on); ok {
+		return true
+	}
+	readsCluster, _ := r.Authorize(principal, Read, Resource{Kind: Cluster})
+	by, _ := r.policy().decide(principal, Read, on)
+	return readsCluster && !by.denies()
 }
 
 // Readable returns the prefixes and object names that appear in a principal's rules and that it may read. They
