@@ -69,7 +69,7 @@ func TestNodeReportsRejectedFiles(t *testing.T) {
 					if metric := fmt.Sprintf("coord_file_rejected{coord_file=%q} %d\n", tt.kind, value); !strings.Contains(get("/metrics"), metric) {
 						t.Errorf("the metrics lack %s", metric)
 					}
-					for path, text := range map[string]string{"/console/members": tt.warning} {
+					for path, text := range map[string]string{"/console/members": tt.warning, "/v1/status": `"` + tt.kind + `"`} {
 						if page := get(path); strings.Contains(page, text) != (value == 1) || strings.Contains(page, "confidential") {
 							t.Errorf("when the metric is %d, %s shows: %s", value, path, page)
 						}

@@ -82,6 +82,7 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 	}
 	details := c.cfg.Details()
 	out.ScheduledBackups, out.Certificates, out.Issuers = details.GetScheduledBackups(), details.GetCertificates(), details.GetIssuers()
+	out.RejectedFiles = details.GetRejectedFiles()
 	stats := c.engineStats()
 	out.Log = &coordv1.Log{
 		FirstIndex: stats.First, LastIndex: max(stats.Last, out.AppliedIndex), SnapshotIndex: stats.Snapshot,
