@@ -20,7 +20,7 @@ func (f *shardFixture) crashLoop(times int, ttl, lifetime time.Duration) {
 		f.cluster.Pause(w.Client)
 		w.stop()
 		testenv.Must(f.t, w.Close())
-		<-w.done
+		<-w.done //nolint:errcheck // the worker was stopped, so any result will do
 		time.Sleep(time.Second)
 	}
 }

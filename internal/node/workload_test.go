@@ -201,7 +201,7 @@ func TestRoutineJWTExpiryGoesUnnoticed(t *testing.T) {
 		cl, hold := c.lock()
 		m, changes := client.NewMap[string, int](cl, "map"), make(chan int, 100)
 		go func() { // exits with the test
-			for event := range m.Watch(t.Context(), 0) {
+			for event := range m.Watch(t.Context(), 0) { //nolint:errcheck // after an error, the test misses a change
 				changes <- event.Value
 			}
 		}()

@@ -104,7 +104,7 @@ func (p *jwtPod) start(ctx context.Context, w *world) (err error) {
 	})
 	w.running.Go(func() {
 		defer close(p.watched)
-		for event := range client.NewMap[string, int](p.client, podObject).Watch(ctx, 0) {
+		for event := range client.NewMap[string, int](p.client, podObject).Watch(ctx, 0) { //nolint:errcheck // the drill notices a missing value
 			if event.Value != 0 {
 				p.watched <- event.Value
 			}
