@@ -177,7 +177,7 @@ OTHER      = $(call except,$(CONCURRENT) $(PURE) $(HARNESSES))
 # Race builds share no packages with other builds, so they can use flags that compile faster.
 RACEFLAGS = -race -gcflags=all=-dwarf=false -toolexec='"$(CURDIR)/.ci/toolexec"'
 
-# With more than one CPU, Go 1.26's race detector sometimes crashes when two timers of a testing/synctest bubble
+# With more than one CPU, Go's race detector has crashed when two timers of a testing/synctest bubble
 # fire at once. By default it also delays each exit by a second, and some tests start hundreds of processes.
 RACETEST = GORACE=atexit_sleep_ms=0 $(GOTEST) $(RACEFLAGS) $(OVERLAP) -cpu 1
 
@@ -267,6 +267,7 @@ SIMTIME   ?= 20
 DURATION  ?= 20m
 FUZZTIME  ?= 60
 HISTORIES ?= 1000000
+SWEEP     ?= 3
 
 SEEDFLAG = $(if $(SEED),-seed $(SEED))
 
@@ -282,8 +283,9 @@ jepsen: ## run a cluster under faults for two minutes and check the history; ENG
 jepsen-soak: ## the same with five nodes for DURATION=20m; writes a report to jepsen-soak/
 	$(GO) run ./test/jepsen-lite -engine $(ENGINE) -duration $(DURATION) -nodes 5 -out jepsen-soak $(SEEDFLAG) $(JEPSENFLAGS)
 
-crash: ## kill nodes at each critical point of their code, and restart them
+crash: ## kill nodes at each critical point of their code, and fail their file operations; SWEEP=1000 fails them all
 	$(GOTEST) -v ./test/crash -args -full
+	$(GOTEST) -v -timeout 2h -parallel 4 ./test/jepsen-lite/disk -run TestSweep -args -sweep $(SWEEP)
 
 abuse: ## flood a cluster with connections, streams and waiting calls while other clients use it
 	$(GOTEST) -v ./test/e2e -run TestAttack -args -full

@@ -26,10 +26,20 @@ import (
 	"coordd.dev/test/overlay"
 )
 
-var sweepPoints = flag.Int("sweep", 2, "how many operations each part of TestSweep fails; 0 means all")
+var sweepPoints = flag.Int("sweep", 0, "run TestSweep, and let each of its parts fail up to this many operations, chosen at random")
 
-// sweepTime returns the time by which a larger sweep may run longer than other tests.
-func sweepTime() time.Duration { return time.Duration(cmp.Or(*sweepPoints, 1000)) * 10 * time.Second }
+// sweepTime returns the time by which a sweep may run longer than other tests.
+func sweepTime() time.Duration { return time.Duration(*sweepPoints) * 10 * time.Second }
+
+func needSweep(t *testing.T) {
+	t.Helper()
+	if *sweepPoints == 0 {
+		t.Skip("run make crash")
+	}
+	if err := disk.Available(); err != nil {
+		t.Skip(err)
+	}
+}
 
 // smallFiles make a node begin new log files, compact its log and write backups within a few seconds.
 var smallFiles = []overlay.Edit{
@@ -44,9 +54,8 @@ var smallFiles = []overlay.Edit{
 // backups, and of coordd snapshot. It then lets them fail one by one, on one node or on all. After the error has cleared
 // and the nodes have restarted, the cluster must have all its data, and no node may have taken its data for damaged.
 func TestSweep(t *testing.T) {
-	if err := disk.Available(); err != nil {
-		t.Skip(err)
-	}
+	needSweep(t)
+	t.Parallel()
 	binary := daemons.BuildForTest(t, daemons.CoorddPackage, smallFiles...)
 	for _, engine := range []string{"raft", "etcd"} {
 		for _, part := range []sweepPart{
@@ -59,7 +68,7 @@ func TestSweep(t *testing.T) {
 				s := newSweep(t, binary, engine, part)
 				all := s.record()
 				s.random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-				tried, failed := all[:min(len(all), cmp.Or(*sweepPoints, len(all)))], 0
+				tried, failed := all[:min(len(all), *sweepPoints)], 0
 				for _, p := range tried {
 					reached, err := s.try(p, s.random.IntN(2) == 0)
 					testenv.Must(t, err)
@@ -75,9 +84,7 @@ func TestSweep(t *testing.T) {
 
 // The sweep notices a node that takes an unreadable snapshot for a lost one.
 func TestSweepFindsSkippedSnapshot(t *testing.T) {
-	if err := disk.Available(); err != nil || *sweepPoints == 2 {
-		t.Skip("needs root, and runs with make crash")
-	}
+	needSweep(t)
 	t.Parallel()
 	binary := daemons.BuildForTest(t, daemons.CoorddPackage, append(slices.Clip(smallFiles),
 		overlay.Edit{File: "raftstore/hraft/snapshots.go", Old: "if isSystemError(err) {", New: "if false {"},
@@ -221,7 +228,7 @@ func (s *sweep) try(p point, lasting bool) (reached bool, err error) {
 	}
 	s.t.Logf("%+v, %v, lasting: %v", p, fault.Err, lasting)
 	if err = cmp.Or(err, s.recover()); err != nil {
-		err = fmt.Errorf("after %q in operation %+v: %w", fault.Err, p, err)
+		err = fmt.Errorf("after %q in operation %+v: %w", fault.Err.Error(), p, err)
 	}
 	return faults() > before, err
 }
