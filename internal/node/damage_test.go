@@ -87,6 +87,27 @@ func TestSameDamageOnAllNodes(t *testing.T) {
 	})
 }
 
+// A damaged node finds the quorum even if a member has moved while it was down.
+func TestDamagedNodeFindsMovedMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory := hrafttest.NewNetwork()
+		nodes := formInMemory(t, memory)
+		nodes[2].stop(t)
+		testenv.Must(t, os.Remove(endMarkOf(nodes[2])))
+		nodes[1].stop(t)
+		moved := nodes[1].cfg
+		moved.ListenPeer = "127.0.0.4:2"
+		startInMemory(t, memory, moved).awaitReady(t)
+		damaged := startInMemory(t, memory, nodes[2].cfg)
+		if time.Sleep(time.Minute); len(damaged.ended) == 0 {
+			t.Fatalf("the node is still waiting: %v", damaged.health.ready())
+		}
+		if err := damaged.awaitExit(); !strings.Contains(err.Error(), "it will rejoin as node") {
+			t.Errorf("the node exited with %v", err)
+		}
+	})
+}
+
 // A single node has nobody to fetch the data from. It exits, and starts again as soon as its files are back.
 func TestDamageOnSingleNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

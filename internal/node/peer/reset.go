@@ -12,6 +12,7 @@ import (
 
 	"coordd.dev/internal/durable"
 	"coordd.dev/internal/failpoint"
+	"coordd.dev/raftstore"
 )
 
 // A reset gives a data directory a new node id. The old id is never used again, so the new node cannot violate
@@ -33,19 +34,27 @@ func (id *Identity) HasPeers() bool {
 // OthersHaveQuorum reports whether a majority of the voters, not counting this node, are ready and follow the same
 // leader. That leader has every acknowledged entry, so the cluster does not need this node's data.
 func (m *Mux) OthersHaveQuorum(ctx context.Context) bool {
+	found, current := m.findQuorum(ctx, m.knownAddresses())
+	if !found && len(current) > 0 { // members may have moved or joined since this node last heard of them
+		found, _ = m.findQuorum(ctx, current)
+	}
+	return found
+}
+
+// findQuorum asks the given nodes once. It also returns the members according to a node that is ready, if there is one.
+func (m *Mux) findQuorum(ctx context.Context, nodes []raftstore.Member) (found bool, members []raftstore.Member) {
 	ctx, cancel := m.withTimeout(ctx, roundTimeout)
 	defer cancel()
 	ready := make(map[string]NodeInfo)
-	found := false
-	m.askAll(ctx, m.knownAddresses(), func(info NodeInfo) {
+	m.askAll(ctx, nodes, func(info NodeInfo) {
 		if info.NotReady == "" && info.NodeID != m.cfg.Identity.NodeID() {
-			ready[info.NodeID] = info
+			ready[info.NodeID], members = info, info.Members
 		}
 		if found = found || isQuorum(ready, info.LeaderID); found {
 			cancel()
 		}
 	})
-	return found
+	return found, members
 }
 
 // isQuorum reports whether nodes includes the leader and a majority of its voters, all of which follow it.
