@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -30,8 +31,14 @@ const (
 type dataWatch struct {
 	pinned     []*os.File // must stay the same files; they are kept open, so that their inode numbers are not reused
 	required   []string   // must exist, but are replaced in normal operation
-	logDir     string     // must contain a segment of the log; may be empty
+	series     []*series
 	stopEngine func() error
+}
+
+// A series is a directory whose files come and go, such as the segments of a log. Once it has had one, it always does.
+type series struct {
+	dir, pattern string
+	begun        atomic.Bool
 }
 
 // openDataWatch starts to track the files of the running engine. Nodes of an external etcd have none.
@@ -41,13 +48,15 @@ func (n *Node) openDataWatch(stopEngine func() error) (*dataWatch, error) {
 		return w, nil
 	}
 	dir, logDir := n.identity.RaftDir(), "wal"
-	pinned := []string{".", logDir, "wal/wal-meta.db", "written", "snapshots"}
+	pinned := []string{".", logDir, "wal/wal-meta.db", "written"}
 	w.required = []string{n.identity.RecordFile()}
+	w.series = []*series{{dir: filepath.Join(dir, "snapshots"), pattern: "*-*[0-9]"}}
 	if n.cfg.Engine == EngineEtcd {
 		dir, logDir = n.identity.EtcdDir(), "member/wal"
-		pinned = []string{".", logDir}
+		pinned, w.series = []string{".", logDir}, nil
 		w.required = append(w.required, filepath.Join(dir, "member/snap/db"))
 	}
+	w.series = append(w.series, &series{dir: filepath.Join(dir, logDir), pattern: "*.wal"})
 	for _, name := range pinned {
 		f, err := os.Open(filepath.Join(dir, name))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -57,10 +66,9 @@ func (n *Node) openDataWatch(stopEngine func() error) (*dataWatch, error) {
 			w.close()
 			return nil, fmt.Errorf("watch data directory: %w", err)
 		}
-		if w.pinned = append(w.pinned, f); name == logDir {
-			w.logDir = f.Name()
-		}
+		w.pinned = append(w.pinned, f)
 	}
+	_ = w.check() // notes which series have begun; run reports any error
 	return w, nil
 }
 
@@ -87,7 +95,7 @@ func (w *dataWatch) check() error {
 	for _, f := range w.pinned {
 		now, err := os.Stat(f.Name())
 		if isMissing(err) {
-			return fmt.Errorf("%w: %s is missing", server.ErrDataGone, f.Name())
+			return fmt.Errorf("%w: %s has disappeared", server.ErrDataGone, f.Name())
 		}
 		if own, ownErr := f.Stat(); err == nil && ownErr == nil && !os.SameFile(own, now) {
 			return fmt.Errorf("%w: %s is not the one that this node opened", server.ErrDataGone, f.Name())
@@ -95,15 +103,17 @@ func (w *dataWatch) check() error {
 	}
 	for _, path := range w.required {
 		if _, err := os.Stat(path); isMissing(err) {
-			return fmt.Errorf("%w: %s is missing", server.ErrDataGone, path)
+			return fmt.Errorf("%w: %s has disappeared", server.ErrDataGone, path)
 		}
 	}
-	if w.logDir == "" {
-		return nil
-	}
-	isSegment := func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".wal" }
-	if entries, err := os.ReadDir(w.logDir); err == nil && !slices.ContainsFunc(entries, isSegment) {
-		return fmt.Errorf("%w: the log in %s is missing", server.ErrDataGone, w.logDir)
+	for _, s := range w.series {
+		entries, err := os.ReadDir(s.dir)
+		matches := func(e fs.DirEntry) bool { ok, _ := filepath.Match(s.pattern, e.Name()); return ok }
+		if slices.ContainsFunc(entries, matches) {
+			s.begun.Store(true)
+		} else if s.begun.Load() && (err == nil || isMissing(err)) {
+			return fmt.Errorf("%w: the files in %s have disappeared", server.ErrDataGone, s.dir)
+		}
 	}
 	return nil
 }

@@ -83,11 +83,24 @@ func TestSingleNodeOutlivesItsData(t *testing.T) {
 	}
 }
 
+func TestSnapshotsMustNotBeDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := startInBubble(t, nil)
+		p.wantSession(t)
+		testenv.Must(t, (*p.engine.Load()).Snapshot(t.Context()))
+		time.Sleep(2 * dataCheckInterval)
+		testenv.Must(t, removeMatches("raft/snapshots/*")(p.cfg.DataDir))
+		p.wantUnready(t, server.ErrDataGone.Error())
+		p.stopWithoutData(t)
+	})
+}
+
 // Files that the node does not need may be deleted.
 func TestUnneededFilesMayBeDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := startInBubble(t, nil)
 		testenv.Must(t, removeMatches("lock")(p.cfg.DataDir), removeMatches("raft/lock")(p.cfg.DataDir))
+		testenv.Must(t, os.Remove(filepath.Join(p.identity.RaftDir(), "snapshots"))) // it is still empty
 		time.Sleep(time.Minute)
 		p.wantSession(t)
 	})
