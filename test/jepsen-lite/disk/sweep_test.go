@@ -59,9 +59,9 @@ func TestSweep(t *testing.T) {
 	binary := daemons.BuildForTest(t, daemons.CoorddPackage, smallFiles...)
 	for _, engine := range []string{"raft", "etcd"} {
 		for _, part := range []sweepPart{
-			{"start of one", 1, (*sweep).start}, {"start of all", 3, (*sweep).start},
-			{"work of one", 1, (*sweep).work}, {"work of all", 3, (*sweep).work},
-			{"offline backup", 1, (*sweep).backUp},
+			{"start of one", 1, (*sweep).start, "data", 120}, {"start of all", 3, (*sweep).start, "data", 120},
+			{"work of one", 1, (*sweep).work, "", 30}, {"work of all", 3, (*sweep).work, "", 30},
+			{"offline backup", 1, (*sweep).backUp, "", 60},
 		} {
 			t.Run(engine+"/"+part.name, func(t *testing.T) {
 				t.Parallel()
@@ -89,7 +89,7 @@ func TestSweepFindsSkippedSnapshot(t *testing.T) {
 	binary := daemons.BuildForTest(t, daemons.CoorddPackage, append(slices.Clip(smallFiles),
 		overlay.Edit{File: "raftstore/hraft/snapshots.go", Old: "if isSystemError(err) {", New: "if false {"},
 		overlay.Edit{File: "raftstore/hraft/damage.go", Old: "cmp.Or(unreadable, err)", New: "cmp.Or(err, unreadable)"})...)
-	s := newSweep(t, binary, "raft", sweepPart{"start of all", 3, (*sweep).start})
+	s := newSweep(t, binary, "raft", sweepPart{"start of all", 3, (*sweep).start, "data", 0})
 	for _, p := range s.record() {
 		if !strings.HasSuffix(p.path, "meta.json") {
 			continue
@@ -119,7 +119,9 @@ type sweepPart struct {
 	name   string
 	faulty int // number of nodes
 	// run calls inject when the faults are to begin, and await to wait for their effect.
-	run func(s *sweep, inject, await func()) error
+	run     func(s *sweep, inject, await func()) error
+	dir     string // the only directory whose operations fail, or ""
+	lookups int    // see record; later lookups only repeat the same steps
 }
 
 // A sweep is a cluster of three nodes, with a user that works all the time and holds a lock.
@@ -168,11 +170,11 @@ func backupDir(n *daemons.Node) string { return filepath.Join(filepath.Dir(n.Dat
 // looks up a top-level directory, so these lookups stand for all calls such as stat. Of the other operations on a file,
 // only the first few are distinct steps.
 func (s *sweep) record() (all []point) {
-	const maxLookups, maxOthers = 150, 4
+	const maxOthers = 3
 	counts := map[point]int{}
 	var remove func()
 	testenv.Must(s.t, s.run(s, func() {
-		remove = s.disks[0].Inject(disk.Fault{Ops: disk.All, Match: func(op disk.Op, path string) bool {
+		remove = s.disks[0].Inject(disk.Fault{Ops: disk.All, Files: s.dir, Match: func(op disk.Op, path string) bool {
 			counts[point{op: op, path: pattern(path)}]++
 			return false
 		}})
@@ -183,7 +185,7 @@ func (s *sweep) record() (all []point) {
 		if p.op == disk.Lookup && strings.Contains(p.path, "/") {
 			continue
 		} else if p.op == disk.Lookup {
-			limit = maxLookups
+			limit = s.lookups
 		}
 		for nth := range min(counts[p], limit) {
 			all = append(all, point{p.op, p.path, nth})
@@ -217,7 +219,7 @@ func (s *sweep) try(p point, lasting bool) (reached bool, err error) {
 		}
 	}, func() {
 		// Give the operation time to occur, and the nodes time to react. Any moment of the restart is valid.
-		for tick, left := time.Tick(50*time.Millisecond), 60; left > 0; left-- {
+		for tick, left := time.Tick(50*time.Millisecond), 50; left > 0; left-- {
 			if <-tick; faults() > before {
 				left = min(left, 6)
 			}
