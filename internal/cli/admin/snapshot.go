@@ -151,7 +151,7 @@ func writeFailure(name string, err error) error {
 	f := &app.Failure{Action: "snapshot save " + humanize.Quote(name), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
 	switch {
 	case errors.Is(err, durable.ErrNotRegular):
-		f.Hint = "name a regular file, or pass - and redirect standard output"
+		f.Hint = "name a regular file, such as a link's target, or pass - to write to standard output"
 	case errors.Is(err, fs.ErrExist):
 		f.Reason, f.Hint = "the file already exists", "choose another name, or pass --force"
 	}
@@ -169,9 +169,8 @@ includes every change acknowledged before the command started. You can take a ba
 any time without interrupting clients. For scheduled backups, see coordd --backup-dir.
 
 coordctl writes to a temporary file next to FILE, and renames it once the backup has been
-verified and synced to disk. FILE must not be a symbolic link, a pipe or a device; to write
-to one, redirect standard output. The download fails if no data arrives for the duration
-of --timeout.
+verified and synced to disk. FILE must not be a symbolic link, a pipe or a device. The
+download fails if no data arrives for the duration of --timeout.
 
 Exit codes:
 
