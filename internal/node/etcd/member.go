@@ -25,7 +25,7 @@ const (
 	// wait even longer, which is pointless if all members are stopping.
 	maxTransferTime = 3 * time.Second
 
-	// closeTimeout limits how long Close waits for a failed member. The goroutine that reported the failure may
+	// closeTimeout limits how long Start and Close wait for a failed member. The goroutine that reported the failure may
 	// have exited while holding a lock that others need. The process is about to exit anyway.
 	closeTimeout = 5 * time.Second
 )
@@ -144,14 +144,22 @@ func (m *Member) Close() error {
 			m.tls.cas.remove()
 		}
 	}()
-	select {
-	case <-closed:
-	case <-m.failed:
-		select {
-		case <-closed:
-		case <-time.After(closeTimeout):
-		}
-	}
+	m.await(closed)
 	m.peers.close()
 	return nil
+}
+
+// await waits until done is closed. If the member has failed, it gives up after closeTimeout and returns false.
+func (m *Member) await(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	case <-m.failed:
+	}
+	select {
+	case <-done:
+		return true
+	case <-time.After(closeTimeout):
+		return false
+	}
 }

@@ -116,9 +116,12 @@ func (m *Member) startServer() error {
 
 // startEtcd prepares the data on disk and starts etcd. It uses a separate goroutine, because a fatal etcd error
 // terminates the goroutine in which it occurs.
-func (m *Member) startEtcd(c *embed.Config) (e *embed.Etcd, err error) {
-	var starting sync.WaitGroup
-	starting.Go(func() {
+func (m *Member) startEtcd(c *embed.Config) (*embed.Etcd, error) {
+	var e *embed.Etcd
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
 		if err = installDatabase(c.Dir, m.logger); err != nil {
 			return
 		}
@@ -133,10 +136,10 @@ func (m *Member) startEtcd(c *embed.Config) (e *embed.Etcd, err error) {
 		if err == nil {
 			e, err = embed.StartEtcd(c)
 		}
-	})
-	starting.Wait()
-	if e == nil && err == nil {
-		err = m.Err()
+	}()
+	// etcd opens its database in yet another goroutine, and waits forever if that one has terminated.
+	if !m.await(done) || e == nil && err == nil {
+		return nil, m.Err()
 	}
 	return e, err
 }

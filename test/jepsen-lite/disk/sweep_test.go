@@ -274,7 +274,13 @@ func (s *sweep) backUp(inject, _ func()) error {
 	n := s.nodes[0]
 	file := filepath.Join(backupDir(n), "offline")
 	save := func() ([]byte, error) {
-		return exec.CommandContext(s.ctx, n.Binary, "snapshot", "--force", "--data-dir", n.Data, file).CombinedOutput()
+		ctx, cancel := context.WithTimeout(s.ctx, timeout)
+		defer cancel()
+		out, err := exec.CommandContext(ctx, n.Binary, "snapshot", "--force", "--data-dir", n.Data, file).CombinedOutput()
+		if ctx.Err() != nil {
+			s.t.Errorf("coordd snapshot hangs: %s", out)
+		}
+		return out, err
 	}
 	if out, err := save(); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
