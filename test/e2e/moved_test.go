@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/client"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/markdown"
 	"coordd.dev/test/daemons"
@@ -37,8 +38,8 @@ func wantColor(ctx context.Context, t *testing.T, c *daemons.Cluster) {
 	for _, n := range c.Nodes() {
 		testenv.Must(t, n.AwaitReady(ctx))
 	}
-	if out, err := coordctl(ctx, t, c, "map", "get", "m", "color"); err != nil || !strings.Contains(out, "red") {
-		t.Errorf("the stored value is %q, %v", out, err)
+	if color, _, err := client.NewMap[string, string](dial(ctx, t, c), "m").LoadContext(ctx, "color"); err != nil || color != "red" {
+		t.Errorf("the stored value is %q, %v", color, err)
 	}
 }
 
