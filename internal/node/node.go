@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -261,6 +262,11 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 	if err := n.awaitClaims(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
+	return n.runServer(ctx, log, access, telemetry, api)
+}
+
+// runServer starts the server and its ports for clients, and serves until ctx is cancelled or a component fails.
+func (n *Node) runServer(ctx context.Context, log *raftstore.Log, access *access, telemetry *exporter, api http.Handler) error {
 	srv, err := server.New(n.serverConfig(log, access, telemetry))
 	if err != nil {
 		return err
@@ -270,8 +276,11 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 	redis := n.openRedis(srv, telemetry)
 	defer redis.wait()
 	grpcClients, jsonClients := n.openClientPort(api, telemetry.refusals)
-	defer closing("client port", jsonClients.close)
-	return n.serve(ctx, srv, redis, log, []net.Listener{grpcClients, admission.FromNodes(n.mux.Calls())})
+	err = n.serve(ctx, srv, redis, log, []net.Listener{grpcClients, admission.FromNodes(n.mux.Calls())})
+	if closeErr := jsonClients.close(); closeErr != nil {
+		err = errors.Join(err, fmt.Errorf("stop client port: %w", closeErr))
+	}
+	return err
 }
 
 func (n *Node) logStart() {
