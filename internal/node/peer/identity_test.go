@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 )
 
@@ -85,6 +86,23 @@ func TestIdentityLock(t *testing.T) {
 	}
 	closeIdentity(t, id)
 	closeIdentity(t, openIdentity(t, dir))
+}
+
+// Without its lock file, a directory still has its data, but a running node could go unnoticed.
+func TestStoppedNodeWithoutLockFile(t *testing.T) {
+	dir := t.TempDir()
+	if _, err := OpenStopped(dir); err == nil || !strings.Contains(err.Error(), "contains no node data") {
+		t.Errorf("empty directory: %v", err)
+	}
+	id, lock := openIdentity(t, dir), filepath.Join(dir, lockFile)
+	testenv.Must(t, id.Adopt("c1"), id.Close(), os.Remove(lock))
+	if _, err := OpenStopped(dir); err == nil || !strings.Contains(err.Error(), lock) || !strings.Contains(err.Error(), "create an empty file") {
+		t.Errorf("missing lock file: %v", err)
+	}
+	testenv.Must(t, os.WriteFile(lock, nil, 0o600))
+	stopped, err := OpenStopped(dir)
+	testenv.Must(t, err)
+	testenv.Must(t, stopped.Close())
 }
 
 func TestIdentityRefusesWhatItDoesNotUnderstand(t *testing.T) {

@@ -172,7 +172,10 @@ type StoppedNode struct {
 func OpenStopped(dir string) (*StoppedNode, error) {
 	lock, err := os.Open(filepath.Join(dir, lockFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("open data directory: %s contains no node data: set --data-dir to an existing node's data directory", dir)
+		if _, err := readRecord(dir); errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("open data directory: %s contains no node data: set --data-dir to an existing node's data directory", dir)
+		}
+		err = fmt.Errorf("%w: make sure that no coordd is running in the directory, and then create an empty file with that name", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
