@@ -149,9 +149,6 @@ func (n *Node) watchReadiness(ctx context.Context, log *raftstore.Log) error {
 			first()
 			n.tokenFloor.warm.Store(firstIndex() < n.replica.State().Index)
 		}
-		if n.identity.Phase() == peer.PhaseAdopted {
-			interval = unreadyInterval // the node is waiting to become a voter
-		}
 		if status.shouldLog(state, time.Now()) {
 			n.logReadiness(ctx, status.level, state, log.Engine())
 		}
@@ -181,6 +178,15 @@ func (n *Node) storeMembership(engine raftstore.Engine) error {
 		return nil
 	}
 	return n.identity.ConfirmMember()
+}
+
+// checkMembership returns an error until storeMembership has confirmed the membership. Before that, the quorum cannot
+// rely on this node: it may lack a vote, and it exits if its disk is full.
+func (n *Node) checkMembership() error {
+	if n.identity.Phase() != peer.PhaseMember {
+		return errors.New("still joining the cluster")
+	}
+	return nil
 }
 
 func isMember(engine raftstore.Engine, identity *peer.Identity) bool {

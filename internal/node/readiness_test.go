@@ -9,11 +9,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
 // A memberList is an engine that only has members.
@@ -45,6 +47,26 @@ func TestNodeIsAMemberOnceItVotes(t *testing.T) {
 			t.Errorf("with a vote: %t; phase %s, error %v", votes, identity.Phase(), err)
 		}
 	}
+}
+
+// A node that is ready must survive a full disk, so it must already have stored its membership.
+func TestReadyNodeHasStoredItsMembership(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory := hrafttest.NewNetwork()
+		member := formInMemory(t, memory)[0]
+		cfg := memoryConfig(t, 4)
+		cfg.Join = member.cfg.Join
+		added := startInMemory(t, memory, cfg)
+		member.addMember(t, cfg.ListenPeer)
+		for deadline := time.Now().Add(time.Minute); added.health.ready() != nil; time.Sleep(time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatal(added.health.ready())
+			}
+		}
+		if phase := added.identity.Phase(); phase != peer.PhaseMember {
+			t.Errorf("the node is ready in phase %s", phase)
+		}
+	})
 }
 
 // A member keeps running if its disk is too full for a new list of members. A node that is joining does not.
