@@ -97,7 +97,7 @@ func (n *Node) storeLogIndex() {
 }
 
 // dirExists reports false only if dir is known to be absent. After any other error, it reports true, so that the
-// caller goes on to use the directory and gets the error.
+// caller uses the directory and gets the error.
 func dirExists(dir string) bool {
 	_, err := os.Stat(dir)
 	return !errors.Is(err, fs.ErrNotExist)
