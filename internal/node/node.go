@@ -272,7 +272,7 @@ func (n *Node) runServer(ctx context.Context, log *raftstore.Log, access *access
 		return err
 	}
 	n.server.Store(srv)
-	n.health.setServer(func() error { return cmp.Or(srv.Settled(), n.checkMembership()) })
+	n.health.setServer(func() error { return cmp.Or(srv.Settled(), n.checkMembership(log.Engine())) })
 	redis := n.openRedis(srv, telemetry)
 	defer redis.wait()
 	grpcClients, jsonClients := n.openClientPort(api, telemetry.refusals)

@@ -173,17 +173,16 @@ func (n *Node) storeMembership(engine raftstore.Engine) error {
 	// With raft, confirm the membership only once this node is a voter, which implies that the entry that added it is
 	// committed. Until then, a new leader can discard that entry, and this node must be able to join again. etcd needs
 	// no such check, because it reports only committed members.
-	hasVote := func(m raftstore.Member) bool { return m.ID == n.identity.NodeID() && m.Voter }
-	if n.cfg.Engine == EngineRaft && !slices.ContainsFunc(engine.Members(), hasVote) {
+	if n.cfg.Engine == EngineRaft && !isVoter(engine, n.identity) {
 		return nil
 	}
 	return n.identity.ConfirmMember()
 }
 
-// checkMembership returns an error until storeMembership has confirmed the membership. Before that, the quorum cannot
-// rely on this node: it may lack a vote, and it exits if its disk is full.
-func (n *Node) checkMembership() error {
-	if n.identity.Phase() != peer.PhaseMember {
+// checkMembership returns an error until the quorum can rely on this node. The node must be a voter, and must have
+// stored its membership, because until then it exits if its disk is full.
+func (n *Node) checkMembership(engine raftstore.Engine) error {
+	if !isVoter(engine, n.identity) || n.identity.Phase() != peer.PhaseMember {
 		return errors.New("still joining the cluster")
 	}
 	return nil
@@ -191,6 +190,10 @@ func (n *Node) checkMembership() error {
 
 func isMember(engine raftstore.Engine, identity *peer.Identity) bool {
 	return slices.ContainsFunc(engine.Members(), func(m raftstore.Member) bool { return m.ID == identity.NodeID() })
+}
+
+func isVoter(engine raftstore.Engine, identity *peer.Identity) bool {
+	return slices.ContainsFunc(engine.Members(), func(m raftstore.Member) bool { return m.ID == identity.NodeID() && m.Voter })
 }
 
 // wasRemoved reports whether the leader has said that this node is not a member. It always returns false with an

@@ -69,6 +69,22 @@ func TestReadyNodeHasStoredItsMembership(t *testing.T) {
 	})
 }
 
+// With etcd, a node stores its membership before it is promoted.
+func TestNodeIsReadyOnceItVotes(t *testing.T) {
+	identity, err := peer.OpenIdentity(t.TempDir())
+	testenv.Must(t, err)
+	defer identity.Close()
+	testenv.Must(t, identity.Adopt("c1"))
+	n := &Node{identity: identity, cfg: Config{Engine: EngineEtcd}}
+	for _, votes := range []bool{false, true} {
+		engine := memberList{members: []raftstore.Member{{ID: "another", Voter: true}, {ID: identity.NodeID(), Voter: votes}}}
+		testenv.Must(t, n.storeMembership(engine))
+		if err := n.checkMembership(engine); (err == nil) != votes {
+			t.Errorf("with a vote: %t; readiness %v", votes, err)
+		}
+	}
+}
+
 // A member keeps running if its disk is too full for a new list of members. A node that is joining does not.
 func TestMembersOnAFullDisk(t *testing.T) {
 	if !dirExists("/dev/full") {
