@@ -17,6 +17,9 @@ import (
 
 // checkNoneBootstraps returns an error if the new node p or a reachable member would bootstrap a second cluster after
 // losing its data. During a partition, nothing could stop that cluster from granting locks that are held.
+//
+// It ignores the members' settings while a voter has failed. The new node is then a repair, and restarting a member to
+// change its settings could cost the cluster its quorum.
 func (c *cluster) checkNoneBootstraps(ctx context.Context, action string, p *membership.Peer, members []raftstore.Member) error {
 	var names, join []string
 	peers := c.members.AskMembers(ctx, members)
@@ -29,6 +32,9 @@ func (c *cluster) checkNoneBootstraps(ctx context.Context, action string, p *mem
 		if join = append(join, address); alone {
 			names = append(names, c.nameOf(m.ID))
 		}
+	}
+	if len(names) > 0 && len(c.members.Probe(ctx, votersOf(members)...)) > 0 {
+		names = nil
 	}
 	if p.BootstrapsAlone {
 		names = append(names, "the new node")
@@ -46,7 +52,7 @@ func (c *cluster) checkNoneBootstraps(ctx context.Context, action string, p *mem
 
 // checkQuorumWithout returns an error if too few of the other voters can store entries to do without the given one.
 func (c *cluster) checkQuorumWithout(ctx context.Context, action, id string, members []raftstore.Member) error {
-	voters := slices.DeleteFunc(slices.Clone(members), func(m raftstore.Member) bool { return !m.Voter || m.ID == id })
+	voters := slices.DeleteFunc(votersOf(members), func(m raftstore.Member) bool { return m.ID == id })
 	if len(voters) == 0 {
 		return apierror.Unfit(action, "no other member is a voter", "add a member and wait until it becomes a voter")
 	}
@@ -74,6 +80,10 @@ func (c *cluster) checkCanLead(ctx context.Context, action string, m raftstore.M
 		return apierror.Unfit(action, fmt.Sprintf("the member is %v, so the leader is unchanged", err), "see coordctl status")
 	}
 	return nil
+}
+
+func votersOf(members []raftstore.Member) []raftstore.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m raftstore.Member) bool { return !m.Voter })
 }
 
 // nameOf returns a member's name, or its id if the name is unknown.

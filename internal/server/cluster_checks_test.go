@@ -152,13 +152,26 @@ func TestAddWhileNodeBootstrapsAlone(t *testing.T) {
 		wantUnfit(t, c.add(leader, "n4"), "--join n1:7601,n2:7601,n3:7601 ")
 		testenv.Must(t, c.add(leader, other)) // it is already a member
 
-		// A replacement is refused before the old member is asked to vacate its address.
-		c.changePeer(other, func(p *membership.Peer) { p.NodeID, p.Member = "wiped", false })
-		wantUnfit(t, c.add(leader, other), alone+" would bootstrap")
-		c.changePeer(other, func(p *membership.Peer) { p.NodeID = other })
-
 		c.changePeer("n4", func(p *membership.Peer) { p.Replaces = "damaged" })
 		testenv.Must(t, c.add(leader, "n4"))
 		c.waitForMembers("n1 n2 n3 n4")
+	})
+}
+
+// With one of three voters down, restarting another to give it --join would stop the cluster.
+func TestRepairWhileMemberBootstrapsAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startManagedCluster(t)
+		leader := c.leader()
+		alone, failed := c.followers(leader)
+		c.changePeer(alone, func(p *membership.Peer) { p.BootstrapsAlone = true })
+		c.stopStoring(failed)
+		c.startNonMember("n4", "n4:7601")
+		c.changePeer("n4", func(p *membership.Peer) { p.BootstrapsAlone = true })
+		wantUnfit(t, c.add(leader, "n4"), ": the new node would bootstrap")
+		c.changePeer("n4", func(p *membership.Peer) { p.BootstrapsAlone = false })
+		testenv.Must(t, c.add(leader, "n4"))
+		testenv.Must(t, c.remove(leader, failed))
+		c.wantServing(leader)
 	})
 }

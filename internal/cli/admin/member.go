@@ -83,8 +83,9 @@ voter. Start the node first:
 
   coordd --join 10.0.0.1:7601,10.0.0.2:7601,10.0.0.3:7601 --listen-peer 10.0.0.4:7601 ...
 
-The command is idempotent: adding an existing member has no effect. It is rejected while
-a member runs without --join or with --bootstrap-expect 1; the error says how to restart it.
+The command is idempotent: adding an existing member has no effect. Unless a voter has
+failed, it is rejected while a member runs without --join or with --bootstrap-expect 1; the
+error says how to restart that member.
 
 Exit codes:
 

@@ -64,7 +64,7 @@ func bootstrapProblems(nodes []nodeJSON) (problems []string) {
 	for _, v := range nodes {
 		if v.member != nil && len(peers) > 1 && v.response.GetBootstrapsAlone() {
 			problems = append(problems, fmt.Sprintf("%s would bootstrap a second cluster if it lost its data: "+
-				"restart it with --join %s and without --bootstrap-expect", v.label(), humanize.Sanitize(shell.Quote(strings.Join(peers, ",")))))
+				"while all nodes are ready, restart it with --join %s and without --bootstrap-expect", v.label(), humanize.Sanitize(shell.Quote(strings.Join(peers, ",")))))
 		}
 	}
 	return problems
