@@ -23,7 +23,7 @@ import (
 const (
 	sampleInterval = 200 * time.Millisecond // of the lag and the leases
 	maxRetryDelay  = time.Second            // after a failure or a loss
-	memoryLimit    = 3 << 30                // 1,000 clients allocate less in one run
+	memoryLimit    = 4 << 30                // 1,000 clients allocate about 3 GiB in the longest scenario
 )
 
 type worker struct {
