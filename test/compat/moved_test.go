@@ -12,7 +12,6 @@ import (
 // All nodes return at new addresses in the middle of an upgrade. The upgraded majority finds the third node.
 func TestAllNodesMoveDuringAnUpgrade(t *testing.T) {
 	needRelease(t)
-	t.Parallel()
 	coordd, _ := present(t)
 	u := startUpgrade(t, []string{"--engine", "raft"})
 	old := u.cluster.Nodes()
