@@ -136,7 +136,7 @@ func TestCommands(t *testing.T) {
 type usage map[string]string
 
 var (
-	flagLine    = regexp.MustCompile(`^ {2,6}(?:-(\w), )?--([\w-]+)( \S+)? {2,}`)
+	flagLine    = regexp.MustCompile(`^ {2,6}(?:-(\w), )?--([\w-]+)(?:\[=true\|false\])?( \S+)? {2,}`)
 	commandLine = regexp.MustCompile(`^ {2}([\w-]+) +\S`)
 )
 
