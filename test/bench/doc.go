@@ -102,9 +102,10 @@
 // scenario runs with growing fleets until one fails; repeat a size to repeat the run. Use -coordd to choose the nodes'
 // binary, -engine to choose their engine, and -release to use a release's clients.
 //
-// In the report, "elections" is the increase of the Raft term. "lag" is the longest delay of a timer in a worker; if it
-// reaches seconds, the clients lacked CPU time. For Go and Redis clients, "least lease left" shows how close a holder
-// came to a loss, and "before renewal" counts the handshakes before a client's first renewal in the scenario.
+// In the report, "elections" is the increase of the leader's term. On coordd's etcd engine, terms are revisions, so it
+// shows only whether there was an election. "lag" is the longest delay of a timer in a worker; if it reaches seconds,
+// the clients lacked CPU time. For Go and Redis clients, "least lease left" shows how close a holder came to a loss,
+// and "before renewal" counts the handshakes before a client's first renewal in the scenario.
 //
 // # Other measurements
 //

@@ -16,7 +16,7 @@ type fleetResult struct {
 	fleet.Counters
 	clients               int
 	places, lostPlaces    int    // in queues
-	elections             string // the increase of the Raft term
+	elections             string // the increase of the leader's term
 	elapsed, allHeldAfter time.Duration
 	cpu                   fleetCPU
 }

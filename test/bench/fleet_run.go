@@ -118,7 +118,7 @@ func (r *fleetRun) measurePhase(ctx context.Context, scenario fleetScenario) (re
 	r.say("the leader is %s", r.cluster.nodes[leader].Name)
 	failure := scenario(r, ctx)
 	after, err := r.cpu()
-	if err != nil {
+	if err = errors.Join(err, r.workers.ask(fleet.Report)); err != nil {
 		return result, err
 	}
 	result = fleetResult{
