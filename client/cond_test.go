@@ -14,7 +14,6 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/internal/testenv"
 )
 
 // Each Signal wakes one of several waiters, in the order in which they came. This is the test of
@@ -358,20 +357,6 @@ func TestCondWaitWithContextOfItsHold(t *testing.T) {
 	}
 }
 
-func TestCondWarnsOfContextThatCannotBeCancelled(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-		var log logBook
-		c := cluster.Dial(log.option())
-		mu := c.Mutex("m")
-		cond, h := c.Cond("c", mu), must(mu.LockContext(t.Context()))(t)
-		ctx, cancel := context.WithCancel(h.Context())
-		defer cancel()
-		time.AfterFunc(time.Second, cond.Signal)
-		must(cond.WaitContext(ctx, h))(t)
-		log.Await(t, "cannot notice the cancellation")
-	})
-}
-
 // A long-running loop must not keep all of its earlier holds reachable.
 func TestCondWaitDoesNotChainContexts(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
@@ -388,20 +373,17 @@ func TestCondWaitDoesNotChainContexts(t *testing.T) {
 	})
 }
 
-func TestCondWarnsOfLockDelayInOldCluster(t *testing.T) {
+func TestCondRefusesLockDelayInOldCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log logBook
-		n, c := dialManualNode(t, log.option())
+		n, c := dialManualNode(t)
 		mu := c.Mutex("m", client.WithLockDelay(time.Minute))
 		result := begin(func() error {
 			return errOf(c.Cond("c", mu).WaitContext(t.Context(), must(mu.LockContext(t.Context()))(t)))
 		})
 		n.answer(t, <-n.ops, coordv1.Code_CODE_GRANTED)
-		wait := <-n.ops
+		<-n.ops                                         // the wait
 		n.answer(t, <-n.ops, coordv1.Code_CODE_INVALID) // the version
-		n.answer(t, wait, coordv1.Code_CODE_GRANTED)
-		testenv.Must(t, <-result)
-		log.Await(t, "WithLockDelay does not apply")
+		wantErr(t, <-result, errors.ErrUnsupported)
 	})
 }
 

@@ -3,7 +3,11 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 )
+
+var errCondContext = fmt.Errorf("%w: the context is derived from the hold's, so it could not be cancelled once the hold is released; "+
+	"pass a context that does not depend on the hold, or the result of ContextWithHold", ErrInvalid)
 
 // A condRelease is the cancellation cause of a hold that a Cond has released.
 type condRelease struct{ lock Ref }
@@ -14,16 +18,18 @@ func (e *condRelease) Error() string {
 
 func (e *condRelease) Unwrap() error { return context.Canceled }
 
-// survivingRelease returns a context like ctx, except that it is not cancelled when a Cond releases the given lock,
-// in this wait or an earlier one.
+// survivingRelease returns a context like ctx, except that it is not cancelled when a Cond releases the lock that h
+// holds, in this wait or an earlier one.
 //
 // Such a release cancels ctx, so ctx cannot signal any later cancellation. The returned context therefore watches
 // the other causes directly: the deadline of ctx, the other holds in ctx, and the parent context to which the holds
-// were added.
-func (s *session) survivingRelease(ctx context.Context, lock Ref) (_ context.Context, stop context.CancelFunc) {
+// were added. If ctx has any other cause and no deadline, the returned context is cancelled with errCondContext.
+func (h *hold) survivingRelease(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	if lineageOf(ctx) == nil {
 		return ctx, func() {}
 	}
+	lock := h.request.ref
+	h.cancelIn(ctx, &condRelease{lock}) // reveals whether ctx depends on h before the wait is sent
 	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	deadline, hasDeadline := ctx.Deadline()
 	var follow func(c context.Context)
@@ -39,8 +45,7 @@ func (s *session) survivingRelease(ctx context.Context, lock Ref) (_ context.Con
 		default:
 			causes, complete := causesOf(c)
 			if !complete && !hasDeadline {
-				s.warnOnce("Cond.WaitContext cannot notice the cancellation of a context that is derived from its hold's context; " +
-					"set a deadline, or pass a context that does not depend on the hold")
+				cancel(errCondContext)
 			}
 			for _, c := range causes {
 				follow(c)
@@ -55,6 +60,19 @@ func (s *session) survivingRelease(ctx context.Context, lock Ref) (_ context.Con
 	return bounded, func() {
 		stopTimer()
 		cancel(nil)
+	}
+}
+
+// cancelIn cancels the context of h. Before it returns, it also cancels the ancestors of ctx that come from
+// h.within, which would otherwise follow asynchronously.
+func (h *hold) cancelIn(ctx context.Context, cause error) {
+	h.checkLease() // a loss takes precedence as the cause
+	held := h.Context()
+	h.cancel(cause)
+	for l := lineageOf(ctx); l != nil; l = l.next {
+		if l.hold == h && l.cancel != nil {
+			l.cancel(context.Cause(held))
+		}
 	}
 }
 

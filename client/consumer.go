@@ -99,7 +99,8 @@ func (s *consumer[T]) take() (job *Delivery[T], err error) {
 	return job, nil
 }
 
-// run calls the user's function. On success, it stores the job in s.finished to be acknowledged.
+// run calls the user's function. On success, it stores the job in s.finished to be acknowledged. A function
+// that returns nil after its context was cancelled might have stopped early, so that is not a success.
 func (s *consumer[T]) run(job *Delivery[T]) {
 	if !s.session.beginCallback(job.hold) {
 		return // Close requeues the job
@@ -116,9 +117,12 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 		} else if !returned {
 			s.startConsumer() // replace this goroutine, which called runtime.Goexit
 		}
+		if !returned && job.isSettled() {
+			s.logger(job).Error("job crashed after it reported its outcome", "err", err)
+		}
 		if job.failed.Load() {
 			s.pace.failed(job.Attempt)
-		} else if err != nil {
+		} else if err != nil && !job.isSettled() {
 			s.fail(job, err)
 		}
 	}()
@@ -126,15 +130,14 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 	if err, returned = s.f(ctx, job), true; err != nil || job.failed.Load() {
 		return
 	}
-	s.pace.succeeded()
-	cancelled, ended := ctx.Err() != nil, job.hold.endError()
-	if cancelled && (ended == nil || endedByClose(ended)) && s.cancelWarnings.ShouldLog() {
-		s.logger(job).Warn("acknowledging a job that returned nil after its context was cancelled; to requeue an unfinished job, return ctx.Err()")
-	}
-	if !errors.Is(ended, ErrReleased) {
+	if !job.isSettled() {
+		if err = context.Cause(ctx); err != nil {
+			return
+		}
 		s.finished = job
 	}
-	if ended != nil { // acknowledge now, because Close stops waiting when run returns
+	s.pace.succeeded()
+	if job.hold.endError() != nil { // acknowledge now, because Close stops waiting when run returns
 		s.acknowledge()
 	}
 }
@@ -146,11 +149,9 @@ func (s *consumer[T]) interrupt() {
 	}
 }
 
-// fail reports a failed job to the cluster. It skips the report if the user's function has already
-// settled the delivery, for example by calling Nack.
+// fail reports a failed or interrupted job to the cluster.
 func (s *consumer[T]) fail(job *Delivery[T], reason error) {
 	switch ended := job.Err(); {
-	case errors.Is(ended, ErrReleased):
 	case ended != nil && !endedByClose(ended):
 		s.session.release(job.hold)
 		s.logger(job).Warn("job lost", "err", ended)

@@ -80,7 +80,8 @@ type lineage struct {
 	next   *lineage
 
 	// If hold.within created this entry, parent is the context passed to it and child is the context it returned.
-	parent, child context.Context //nolint:containedctx // see survivingRelease
+	parent, child context.Context         //nolint:containedctx // see survivingRelease
+	cancel        context.CancelCauseFunc // cancels child
 }
 
 func lineageOf(ctx context.Context) *lineage {

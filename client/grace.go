@@ -24,19 +24,22 @@ func WithGrace(d time.Duration) HandleOption {
 	return handleOption{"WithGrace", holdKinds | kinds(KindWaitGroup), func(c *handleConfig) { c.grace, c.hasGrace = d, true }}
 }
 
-// withGrace is like endingAfter, but if one of the holds in ctx is lost or released, the returned
-// context is cancelled immediately.
+// withGrace is like endingAfter, but the grace period ends early if one of the holds in ctx is lost or
+// released. The returned context is never done before ctx, which might be detached from its holds.
 func withGrace(ctx context.Context, d time.Duration) (_ context.Context, stop context.CancelFunc) {
 	if d <= 0 {
 		return ctx, func() {}
 	}
 	later, stopTimer := endingAfter(ctx, d)
 	later, cancel := context.WithCancelCause(later)
+	whenDone := func(c context.Context, f func()) {
+		detach := context.AfterFunc(c, f)
+		context.AfterFunc(later, func() { detach() })
+	}
 	for l := lineageOf(ctx); l != nil; l = l.next {
 		if l.hold != nil && (ctx.Err() != nil || l.hold.end.Load() == nil) { // skip holds that ended without cancelling ctx
 			held := l.hold.Context()
-			detach := context.AfterFunc(held, func() { cancel(context.Cause(held)) })
-			context.AfterFunc(later, func() { detach() })
+			whenDone(ctx, func() { whenDone(held, func() { cancel(context.Cause(held)) }) })
 		}
 	}
 	return later, func() {

@@ -3,16 +3,21 @@ package client
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 	"unicode/utf8"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/retry"
 )
 
 // A HandleOption configures a handle, such as a [Mutex]. Pass it to the function or [Client] method
-// that creates the handle. Each option documents the handle types it applies to. If an option is used
-// with any other type, the client logs a warning once.
+// that creates the handle. Each option documents the handle types it applies to.
+//
+// If an option does not apply to its handle or has an invalid value, the handle's calls fail with
+// [ErrInvalid], or panic if they cannot return an error. A positive duration of less than 1 ms is invalid,
+// because it is usually a number without a unit: write 300*time.Second, not 300.
 type HandleOption interface{ handle() handleOption }
 
 type handleOption struct {
@@ -49,37 +54,47 @@ type handleConfig struct {
 	hasGrace    bool
 	wanted      bool
 
-	maxWorkerBackoff *time.Duration // nil means the default
+	maxWorkerBackoff time.Duration
+
+	invalid error // why the options cannot be applied, or nil
 }
 
 // handleOptions returns the configuration of a handle of the given kind.
 func (c *Client) handleOptions(kind Kind, opts []HandleOption) handleConfig {
-	var h handleConfig
+	return c.applyOptions(kind.String(), opts, func(o handleOption) bool { return o.kinds&kinds(kind) != 0 })
+}
+
+// onlyOptions is like handleOptions, but for composite handles such as Flight, which accept only the
+// named options.
+func (c *Client) onlyOptions(kind string, opts []HandleOption, names ...string) handleConfig {
+	return c.applyOptions(kind, opts, func(o handleOption) bool { return slices.Contains(names, o.name) })
+}
+
+func (c *Client) applyOptions(kind string, opts []HandleOption, applies func(handleOption) bool) handleConfig {
+	h := handleConfig{maxWorkerBackoff: retry.MaxFailurePause}
 	for _, o := range opts {
 		o := o.handle()
-		if o.set(&h); o.kinds&kinds(kind) == 0 {
-			c.warnOfOption(o, kind.String())
+		if o.set(&h); !applies(o) {
+			c.session.warnOnce("option does not apply to this kind of object", "option", o.name, "kind", kind)
+			h.invalid = errors.Join(h.invalid, fmt.Errorf("%w: %s does not apply to this kind of object (%s); remove the option", ErrInvalid, o.name, kind))
 		}
 	}
+	h.invalid = errors.Join(h.invalid, h.validate())
 	return h
 }
 
-// onlyOptions is like handleOptions, but for composite handles such as Flight. It applies the named
-// options and warns about any others.
-func (c *Client) onlyOptions(kind string, opts []HandleOption, names ...string) handleConfig {
-	var h handleConfig
-	for _, o := range opts {
-		if o := o.handle(); slices.Contains(names, o.name) {
-			o.set(&h)
-		} else {
-			c.warnOfOption(o, kind)
-		}
-	}
-	return h
-}
-
-func (c *Client) warnOfOption(o handleOption, kind string) {
-	c.session.warnOnce("option does not apply to this kind of object", "option", o.name, "kind", kind)
+// validate returns an error that lists every invalid value.
+func (h handleConfig) validate() error {
+	return errors.Join(
+		checkText("note", h.note, core.MaxNote),
+		checkText("group name", h.group, core.MaxName),
+		checkSetting("lock-delay", h.delay, core.MaxLockDelay),
+		checkSetting("minimum hold", h.minHold, core.MaxMinHold),
+		checkSetting("keep", h.keep, core.MaxKeep),
+		checkSetting("grace period", max(h.grace, 0), math.MaxInt64),
+		checkSetting("maximum worker backoff", h.maxWorkerBackoff, core.MaxDelay),
+		checkIdleTimeout(h.idleTimeout),
+	)
 }
 
 // WithNote attaches a note of up to 4 KiB, such as the reason for taking a lock. Operators and other
@@ -123,7 +138,7 @@ func WithCodec(c Codec) HandleOption {
 //
 // A value of 0 disables the backoff. A broken worker can then quickly exhaust the retries of valid jobs.
 func WithMaxWorkerBackoff(d time.Duration) HandleOption {
-	return handleOption{"WithMaxWorkerBackoff", kinds(KindChan), func(c *handleConfig) { c.maxWorkerBackoff = &d }}
+	return handleOption{"WithMaxWorkerBackoff", kinds(KindChan), func(c *handleConfig) { c.maxWorkerBackoff = d }}
 }
 
 // WithGroup assigns the handle's calls to the named group. Use it to share a [Semaphore] fairly among
@@ -188,19 +203,21 @@ func checkIdleTimeout(d time.Duration) error {
 	return nil
 }
 
-// checkWaitOptions returns an error if WithGroup, WithMinHold or WithKeep is invalid for a kind.
-func (h handleConfig) checkWaitOptions(kind Kind) error {
+// checkText returns an error if text is longer than the given number of bytes, or is not valid UTF-8.
+func checkText(what, text string, most int) error {
 	switch {
-	case h.group != "" && kind != KindSemaphore:
-		return fmt.Errorf("%w: WithGroup applies only to a semaphore", ErrInvalid)
-	case h.minHold != 0 && kind != KindLock:
-		return fmt.Errorf("%w: WithMinHold applies only to a lock", ErrInvalid)
-	case h.keep != 0 && kind != KindOnce:
-		return fmt.Errorf("%w: WithKeep applies only to a Once object", ErrInvalid)
-	case len(h.group) > core.MaxName:
-		return fmt.Errorf("%w: the group name is %d bytes long (maximum %d)", ErrInvalid, len(h.group), core.MaxName)
-	case !utf8.ValidString(h.group):
-		return fmt.Errorf("%w: the group name is not valid UTF-8", ErrInvalid)
+	case len(text) > most:
+		return fmt.Errorf("%w: the %s is %d bytes long (maximum %d)", ErrInvalid, what, len(text), most)
+	case !utf8.ValidString(text):
+		return fmt.Errorf("%w: the %s is not valid UTF-8", ErrInvalid, what)
 	}
-	return errors.Join(checkDuration("minimum hold", h.minHold, core.MaxMinHold), checkDuration("keep", h.keep, core.MaxKeep))
+	return nil
+}
+
+// checkWaitOptions returns an error if the options are invalid.
+func (h handleConfig) checkWaitOptions(kind Kind) error {
+	if h.group != "" && kind == KindLimiter {
+		return fmt.Errorf("%w: WithGroup applies only to a semaphore", ErrInvalid)
+	}
+	return h.invalid
 }

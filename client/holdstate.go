@@ -276,7 +276,7 @@ func (h *hold) within(ctx context.Context) (_ context.Context, stop context.Canc
 	parent := ctx
 	ctx, cancel := context.WithCancelCause(contextWithHold(parent, h))
 	l := lineageOf(ctx)
-	l.parent, l.child = parent, ctx
+	l.parent, l.child, l.cancel = parent, ctx, cancel
 	held := h.Context()
 	detach := context.AfterFunc(held, func() { cancel(context.Cause(held)) })
 	if held.Err() != nil {

@@ -82,7 +82,7 @@ func WithTTL(d time.Duration) Option { return option(func(c *config) { c.ttl = d
 
 // WithEndEarly gives your code extra time to stop when the lease cannot be renewed. A running client
 // reports its locks as lost shortly before the cluster can grant them to another process. This option
-// increases that safety margin by d, which can be at most one third of the TTL.
+// increases that safety margin by d, which must be 0, or between 1 ms and one third of the TTL.
 //
 // The option also adds d to the time that [Client.Close] waits for callbacks, such as the function
 // passed to [Mutex.Do].
@@ -175,6 +175,15 @@ func checkDuration(what string, d, most time.Duration) error {
 	return nil
 }
 
+// checkSetting is like checkDuration, but also rejects a number without a unit, which Go reads as
+// nanoseconds. It is not for delays and timeouts, which programs compute and which can therefore be tiny.
+func checkSetting(what string, d, most time.Duration) error {
+	if d > 0 && d < time.Millisecond {
+		return fmt.Errorf("%w: %s %v is less than 1ms; if the unit is missing, write %d*time.Second, for example", ErrInvalid, what, d, int64(d))
+	}
+	return checkDuration(what, d, most)
+}
+
 func defaults() config {
 	host, err := os.Hostname()
 	if err != nil {
@@ -214,6 +223,8 @@ func (c config) validate() error {
 	}
 	if c.endEarly < 0 || c.endEarly > c.ttl/3 {
 		faults = append(faults, fmt.Errorf("%w: WithEndEarly(%v) is not between 0s and a third of the TTL (%v)", ErrInvalid, c.endEarly, c.ttl/3))
+	} else {
+		faults = append(faults, checkSetting("WithEndEarly", c.endEarly, c.ttl/3))
 	}
 	size, valid := len(c.name), utf8.ValidString(c.name)
 	for k, v := range c.metadata {

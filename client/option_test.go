@@ -55,9 +55,9 @@ func TestMisplacedOptions(t *testing.T) {
 		group, minHold := client.WithGroup("g"), client.WithMinHold(time.Second)
 		mu, plain := c.Mutex("m", minHold), c.Mutex("m")
 		for text, err := range map[string]error{
-			"only to a semaphore":          errOf(c.Mutex("m", group).LockContext(ctx)),
-			"only to a lock":               c.Semaphore("s", 1, minHold).Acquire(ctx, 1),
-			"only to a Once object":        client.NewChan[int](c, "c", 1, client.WithKeep(1)).SendContext(ctx, 1),
+			"WithGroup does not apply":     errOf(c.Mutex("m", group).LockContext(ctx)),
+			"WithMinHold does not apply":   c.Semaphore("s", 1, minHold).Acquire(ctx, 1),
+			"WithKeep does not apply":      client.NewChan[int](c, "c", 1, client.WithKeep(1)).SendContext(ctx, 1),
 			"257 bytes":                    c.Semaphore("s", 1, client.WithGroup(strings.Repeat("g", 257))).Acquire(ctx, 1),
 			"not valid UTF-8":              c.Semaphore("s", 1, client.WithGroup("\xff")).Acquire(ctx, 1),
 			"not between 0s and 24h":       errOf(c.Mutex("m", client.WithMinHold(25*time.Hour)).LockContext(ctx)),
@@ -161,7 +161,7 @@ func TestKeepShorterThanWait(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
 		done := begin(func() bool {
-			c.Once("o", client.WithKeep(time.Nanosecond)).Do(func() { time.Sleep(time.Second) })
+			c.Once("o", client.WithKeep(time.Millisecond)).Do(func() { time.Sleep(time.Second) })
 			return true
 		})
 		c.Once("o").Do(func() { t.Error("the second function ran") })

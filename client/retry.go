@@ -20,8 +20,8 @@ type RetryPolicy struct {
 	// channel. Zero means no limit.
 	MaxAttempts int
 
-	// Backoff is the delay before the first retry. It doubles with each retry, up to MaxBackoff. The
-	// maximum for both fields is 366 days. MaxBackoff defaults to that maximum.
+	// Backoff is the delay before the first retry. It doubles with each retry, up to MaxBackoff. Each
+	// field must be 0, or between 1 ms and 366 days. MaxBackoff defaults to that maximum.
 	Backoff, MaxBackoff time.Duration
 
 	// DeadLetter is the name of the channel that receives permanently failed elements. It must be set
@@ -80,8 +80,8 @@ func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
 
 func (p RetryPolicy) validate(ch *untypedChan) error {
 	errs := []error{
-		checkDuration("Backoff", p.Backoff, core.MaxDelay),
-		checkDuration("MaxBackoff", p.MaxBackoff, core.MaxDelay),
+		checkSetting("Backoff", p.Backoff, core.MaxDelay),
+		checkSetting("MaxBackoff", p.MaxBackoff, core.MaxDelay),
 	}
 	if ch.capacity == 0 {
 		errs = append(errs, fmt.Errorf("%w: a retry policy requires a capacity of 1 or more", ErrInvalid))

@@ -191,7 +191,7 @@ func TestRetryArguments(t *testing.T) {
 			"another channel":       {DeadLetter: "jobs"},
 			"control character":     {DeadLetter: "\n"},
 			"Backoff -1ns":          {Backoff: -1},
-			"less than Backoff":     {Backoff: 2, MaxBackoff: 1},
+			"less than Backoff":     {Backoff: time.Minute, MaxBackoff: time.Second},
 		} {
 			wantInvalid(t, jobs.SetRetryPolicy(ctx, p), text)
 		}

@@ -44,7 +44,7 @@ type Shards struct {
 // name as the set.
 func (c *Client) Shards(name string, n int, opts ...HandleOption) *Shards {
 	s := &Shards{session: c.session, name: name, n: n, cfg: c.onlyOptions("shards", opts, "WithLockDelay", "WithGrace")}
-	switch s.invalid = checkName(name); {
+	switch s.invalid = errors.Join(checkName(name), s.cfg.invalid); {
 	case n < 1 || n > core.MaxShards:
 		s.invalid = fmt.Errorf("%w: shard count %d is not between 1 and %d", ErrInvalid, n, core.MaxShards)
 	case s.invalid == nil && len(core.ShardName(name, n-1)) > core.MaxName:
@@ -96,7 +96,7 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 
 // Of returns the shard that key belongs to, computed locally as the key's CRC-32 (IEEE) modulo n. The
 // mapping is the same in every release and client language. Of panics if s was created with an invalid
-// name or shard count.
+// name, shard count or option.
 func (s *Shards) Of(key string) int {
 	if s.invalid != nil {
 		panic(fmt.Errorf("client: %w", s.wrap(s.invalid)))

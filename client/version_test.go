@@ -72,7 +72,7 @@ func callsOfVersion6(t *testing.T, c *client.Client) map[string]func() error {
 		"DoContext":      func() error { return once.DoContext(ctx, never) },
 		"TryDoContext":   func() error { return once.TryDoContext(ctx, never) },
 		"SendAfter":      func() error { return ch.SendAfter(ctx, 1, time.Second) },
-		"SetRetryPolicy": func() error { return ch.SetRetryPolicy(ctx, client.RetryPolicy{Backoff: 1}) },
+		"SetRetryPolicy": func() error { return ch.SetRetryPolicy(ctx, client.RetryPolicy{Backoff: time.Second}) },
 		"Redrive":        func() error { return errOf(ch.Redrive(ctx, 0)) },
 	}
 }

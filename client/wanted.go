@@ -25,11 +25,10 @@ func WithWanted() HandleOption {
 // a Redis client. Callers that poll would otherwise never get the lock. The channel stays closed even
 // if the requester gives up. Losing or releasing h does not close it, so also watch [Hold.Context].
 //
-// The hold must come from a handle with [WithWanted]. For any other hold, such as one from
-// [Client.LockAll], Wanted logs a warning and returns nil, which blocks forever.
+// Wanted panics unless h comes from a handle with [WithWanted].
 func (h *Hold) Wanted() <-chan struct{} {
-	if h.hold.wanted == nil {
-		h.hold.session.warnOnce("Wanted never fires for a hold that was acquired without WithWanted", "acquired_at", h.hold.from.callSite())
+	if r := h.hold.request; !r.wanted {
+		panicOnError(r.ref, fmt.Errorf("%w: Wanted cannot fire for this hold; acquire it from a Mutex with WithWanted", ErrInvalid))
 	}
 	return h.hold.wanted
 }

@@ -85,7 +85,7 @@ func TestWantedIsRefused(t *testing.T) {
 		wantErr(t, c.Cond("c", mu).SignalContext(ctx), client.ErrInvalid)
 		wantErr(t, errOf(c.Cond("c", c.Mutex("m")).WaitContext(ctx, must(mu.LockContext(ctx))(t))), client.ErrInvalid)
 		all := must(c.LockAll(ctx, "a", "b"))(t)
-		wantEqual(t, "channel of LockAll", all.Wanted(), nil)
+		mustPanic(t, client.ErrInvalid, func() { all.Wanted() })
 		testenv.Must(t, all.Unlock(ctx))
 	})
 }

@@ -65,7 +65,7 @@ func TestPriorityOfLocksAndSemaphores(t *testing.T) {
 			func(o client.HandleOption) (*client.Hold, error) {
 				return c.Semaphore("s", 1, o).AcquireHold(t.Context(), 1)
 			},
-			func(o client.HandleOption) (*client.Hold, error) { // a select of locks takes the highest priority
+			func(o client.HandleOption) (*client.Hold, error) { // a select of locks takes their priority
 				lock := c.Mutex("m", o).OnLock()
 				_, err := client.Select(t.Context(), c.Once("never").OnDone(), lock)
 				return lock.Hold, err

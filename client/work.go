@@ -6,9 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"coordd.dev/internal/core"
-	"coordd.dev/internal/retry"
 )
 
 const (
@@ -25,9 +22,10 @@ const (
 // many calls run at once, and must be between 1 and 16,384. Elements are processed at least once, so f
 // should be idempotent.
 //
-// If f returns nil, Work acknowledges the job. If f returns an error or panics, Work logs the failure
-// and calls [Delivery.Fail]. The channel's [RetryPolicy] then determines what happens to the job.
-// Alternatively, f can report the outcome itself, for example by calling [Delivery.Reject].
+// If f returns nil before its context is cancelled, Work acknowledges the job. If f returns an error,
+// panics or calls [runtime.Goexit], Work logs the failure and calls [Delivery.Fail]. The channel's
+// [RetryPolicy] then determines what happens to the job. Alternatively, f can report the outcome itself,
+// for example by calling [Delivery.Reject].
 //
 // The context passed to f is cancelled if the delivery is lost. Work itself keeps running through lost
 // deliveries, cluster outages, exhausted quotas and temporary loss of permission.
@@ -43,9 +41,9 @@ const (
 //
 // When ctx is done, Work shuts down gracefully. It stops receiving and gives running jobs a grace
 // period to finish ([WithGrace], 20 s by default). It then cancels their contexts and waits for them
-// to return. Jobs that return an error are requeued, which does not count as a failed attempt. A job
-// that stops early must therefore return an error, such as ctx.Err(). If it returns nil, Work logs a
-// warning but still acknowledges it.
+// to return. Jobs that fail or are cancelled are requeued, which does not count as a failed attempt.
+// That includes a cancelled job that returns nil. If such a job has finished its work, it can call
+// [Delivery.Ack] itself.
 //
 // Work returns nil after a graceful shutdown, or once ch is closed and drained. Work also shuts down
 // if the client is closed or the cluster reports a permanent error, such as [ErrForbidden] at startup.
@@ -54,12 +52,8 @@ func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context
 	if concurrency < 1 || concurrency > maxConcurrency {
 		return fmt.Errorf("work on %s: %w: concurrency %d is not between 1 and %d", ch.ref, ErrInvalid, concurrency, maxConcurrency)
 	}
-	maxBackoff := retry.MaxFailurePause
-	if ch.cfg.maxWorkerBackoff != nil {
-		maxBackoff = *ch.cfg.maxWorkerBackoff
-	}
-	if err := checkDuration("maximum worker backoff", maxBackoff, core.MaxDelay); err != nil {
-		return fmt.Errorf("work on %s: %w", ch.ref, err)
+	if ch.cfg.invalid != nil {
+		return fmt.Errorf("work on %s: %w", ch.ref, ch.cfg.invalid)
 	}
 	grace := defaultWorkGrace
 	if ch.cfg.hasGrace {
@@ -67,7 +61,7 @@ func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context
 	}
 	w := &worker[T]{
 		f: f, loop: ch.session.newLoop("work on " + ch.ref.String()),
-		pace: newPacer(maxBackoff, ch.session.cfg.network.logger.With("channel", ch.ref.Name)),
+		pace: newPacer(ch.cfg.maxWorkerBackoff, ch.session.cfg.network.logger.With("channel", ch.ref.Name)),
 	}
 	w.channel.Store(ch)
 	w.taking, w.stop = context.WithCancel(ctx)
@@ -96,8 +90,6 @@ type worker[T any] struct {
 	channel atomic.Pointer[Chan[T]] // a handle with the capacity that the cluster last accepted
 	pace    *pacer
 	loop    *loop
-
-	cancelWarnings retry.LogLimit // for jobs that return nil after a cancellation
 
 	// A graceful shutdown cancels these contexts in order.
 	taking, working, answering context.Context    //nolint:containedctx // scoped to one Work call

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"coordd.dev/client"
@@ -134,56 +133,14 @@ func TestWorkStopsInOrder(t *testing.T) {
 	}
 }
 
-// Close interrupts both jobs, and the first one still succeeds.
 func TestWorkOfAClientThatCloses(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
 		jobs := queueOf(t, c, 2, 1)
 		time.AfterFunc(time.Second, func() { testenv.Must(t, c.Close()) })
-		wantErr(t, jobs.Work(t.Context(), 3, func(ctx context.Context, j job) error {
-			if err := sleep(ctx, time.Hour); j.Value == 2 {
-				return err
-			}
-			return nil
-		}), client.ErrClientClosed)
-		wantEqual(t, "jobs and their next attempts", drain(t, cluster.Dial(), "jobs"), "2/1")
+		wantErr(t, jobs.Work(t.Context(), 3, func(ctx context.Context, _ job) error { return sleep(ctx, time.Hour) }), client.ErrClientClosed)
+		wantEqual(t, "jobs and their next attempts", drain(t, cluster.Dial(), "jobs"), "1/1 2/1")
 	})
-}
-
-func TestWorkWarnsIfACancelledJobReturnsNil(t *testing.T) {
-	giveUp := func(ctx context.Context, _ job) error {
-		<-ctx.Done()
-		return nil
-	}
-	for name, tc := range map[string]struct {
-		f        func(context.Context, job) error
-		close    bool
-		warnings int
-		left     string
-	}{
-		"nil after the grace period":  {f: giveUp, warnings: 1},
-		"nil after Close":             {f: giveUp, close: true, warnings: 1},
-		"nil within the grace period": {f: func(ctx context.Context, _ job) error { return sleep(ctx, 2*time.Second) }},
-		"explicit Ack":                {f: func(ctx context.Context, j job) error { return j.Ack(context.WithoutCancel(ctx)) }},
-		"error":                       {f: func(ctx context.Context, _ job) error { return sleep(ctx, time.Hour) }, left: "1/1 2/1"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-				var log logBook
-				c := cluster.Dial(log.option())
-				jobs := queueOf(t, c, 2, 1)
-				if tc.close {
-					time.AfterFunc(2*time.Second, func() { testenv.Must(t, c.Close()) })
-				}
-				if err := jobs.Work(within(t, time.Second), 2, tc.f); !errors.Is(err, client.ErrClientClosed) {
-					testenv.Must(t, err)
-				}
-				wantEqual(t, "jobs and their next attempts", drain(t, cluster.Dial(), "jobs"), tc.left)
-				synctest.Wait()
-				wantEqual(t, "warnings", log.Count("returned nil after its context was cancelled"), tc.warnings)
-			})
-		})
-	}
 }
 
 func TestWorkGoesOnAfterALoss(t *testing.T) {

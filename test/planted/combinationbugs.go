@@ -32,7 +32,7 @@ func combinationBugs() []bug {
 			"client/cond.go", "cmp.Or(c.cfg.note, lock.wait.GetNote())", "cmp.Or(c.cfg.note)",
 		}}},
 		{"go-cond-priority", "Cond.Wait silently drops the priority of its lock", options, []edit{{
-			"client/cond.go", "	if lock.wait.GetPriority() != 0 {\n", "	if false {\n",
+			"client/cond.go", "	case held.wait.GetPriority() != 0:\n", "	case false:\n",
 		}}},
 		{"go-unlock-expired", "Unlock reports an error if its context is already done", calls, []edit{{
 			"client/holdstate.go", "	if !mode.prompt || h.isIn(ctx) {\n", "	if h.isIn(ctx) {\n",

@@ -39,12 +39,12 @@ func invalidArguments(ctx context.Context, s *stage) {
 		failsWith(client.ErrInvalid, errOf(c.NewSession(ctx, option)))
 	}
 	ch, unbuffered, l := client.NewChan[int](c, name, 1), client.NewChan[int](c, name, 0), c.Limiter(name, 1, 1)
-	for _, policy := range []client.RetryPolicy{{MaxAttempts: -1}, {MaxAttempts: 1}, {DeadLetter: name}, {Backoff: 2, MaxBackoff: 1}} {
+	for _, policy := range []client.RetryPolicy{{MaxAttempts: -1}, {MaxAttempts: 1}, {DeadLetter: name}, {Backoff: time.Hour, MaxBackoff: time.Second}} {
 		failsWith(client.ErrInvalid, ch.SetRetryPolicy(ctx, policy))
 	}
 	failsWith(client.ErrInvalid,
 		client.NewChan[int](c, name, -2).SendContext(ctx, 1), ch.Resize(ctx, 0), ch.SendAfter(ctx, 1, 9000*time.Hour), errOf(ch.Redrive(ctx, -1)),
-		errOf(unbuffered.RecvAck(ctx)), unbuffered.SendAfter(ctx, 1, time.Second), unbuffered.SetRetryPolicy(ctx, client.RetryPolicy{Backoff: 1}),
+		errOf(unbuffered.RecvAck(ctx)), unbuffered.SendAfter(ctx, 1, time.Second), unbuffered.SetRetryPolicy(ctx, client.RetryPolicy{Backoff: time.Second}),
 		l.WaitN(ctx, -1), l.SetBurstContext(ctx, -1), l.SetLimitContext(ctx, -1), errOf(l.ReserveContext(ctx, -1)),
 		errOf(c.LockAll(ctx)), errOf(c.Election(name).Campaign(ctx, long)), c.Semaphore(name, 1).Resize(ctx, -1),
 		errOf(c.Shards(name, 0).Owner(ctx, 0)), c.Delete(ctx, client.KindLock, name), errOf(client.ContextWithLineage(ctx, "nonsense")),
@@ -56,8 +56,8 @@ func invalidSelects(ctx context.Context, s *stage) {
 	c, x, y := s.client(ctx), s.name("x"), s.name("y")
 	for _, cases := range [][]client.Case{
 		{c.Mutex(x).OnLock(), s.client(ctx).Mutex(y).OnLock()},
-		{c.Mutex(x, client.WithLockDelay(1)).OnLock(), c.Mutex(y, client.WithLockDelay(2)).OnLock()},
-		{c.Mutex(x, client.WithMinHold(1)).OnLock(), c.Mutex(y).OnLock()},
+		{c.Mutex(x, client.WithLockDelay(time.Second)).OnLock(), c.Mutex(y, client.WithLockDelay(time.Hour)).OnLock()},
+		{c.Mutex(x, client.WithMinHold(time.Second)).OnLock(), c.Mutex(y).OnLock()},
 		{c.Election(x, client.WithPriority(1)).OnCampaign(""), c.Election(y).OnCampaign("")},
 		{c.Semaphore(x, 1, client.WithGroup("group")).OnAcquire(1), c.Mutex(y).OnLock()},
 		{c.Semaphore(x, 1, client.WithIdleTimeout(time.Hour)).OnAcquire(1), c.Semaphore(y, 1).OnAcquire(1)},
@@ -77,7 +77,7 @@ func misuse(ctx context.Context, s *stage) {
 	panics(
 		new(client.Mutex).Lock, new(client.RWMutex).RLock, new(client.WaitGroup).Wait, new(client.Cond).Signal,
 		new(client.Chan[int]).Close, new(client.Map[int, int]).Clear, func() { new(client.Once).Do(func() {}) },
-		c.Mutex(name).Unlock, reassigned.Wait, c.Cond(name, c.Mutex(name, client.WithMinHold(1))).Wait,
+		c.Mutex(name).Unlock, reassigned.Wait, c.Cond(name, c.Mutex(name, client.WithMinHold(time.Second))).Wait,
 		func() { c.Semaphore(name, -1) }, func() { c.Semaphore(name, 1).Release(-1) }, func() { c.Shards(name, 0).Of("key") },
 	)
 	equal(pair(new(client.Limiter).Allow(), new(client.Reservation).OK()), pair(false, false))
