@@ -20,7 +20,7 @@ func openQueue(ctx context.Context, c *client.Client, p demo.Env) (*client.Chan[
 func work(ctx context.Context, jobs *client.Chan[int], p demo.Env, do func(context.Context, *client.Delivery[int]) error) error {
 	return jobs.Work(ctx, 1, func(ctx context.Context, d *client.Delivery[int]) error {
 		p.Say("begins job %d, attempt %d", d.Value, d.Attempt)
-		if err := do(ctx, d); err != nil { // must return an error if it stops early
+		if err := do(ctx, d); err != nil {
 			p.Say("job %d failed: %v", d.Value, err)
 			return err
 		}

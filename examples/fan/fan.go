@@ -31,7 +31,7 @@ func resultsOf(c *client.Client, p demo.Env, worker string) *client.Chan[result]
 func work(ctx context.Context, c *client.Client, p demo.Env, do func(ctx context.Context, n int) (string, error)) error {
 	out := resultsOf(c, p, p.Name)
 	return workOf(c, p).Work(ctx, 1, func(ctx context.Context, d *client.Delivery[int]) error {
-		text, err := do(ctx, d.Value) // must return an error if it stops early
+		text, err := do(ctx, d.Value)
 		if err != nil {
 			return err
 		}

@@ -27,7 +27,7 @@ func work(ctx context.Context, c *client.Client, p demo.Env, do func(context.Con
 	return client.NewChan[job](c, p.Object("jobs"), capacity).Work(ctx, 1, func(ctx context.Context, d *client.Delivery[job]) error {
 		p.Say("begins job %d, attempt %d", d.Value.ID, d.Attempt)
 		if err := do(ctx, d.Value); err != nil { // this ctx ends if d is lost, and another worker may have the job
-			return err // returning nil would acknowledge the unfinished job
+			return err
 		}
 		// If the worker dies here, another one does the job again. The effect of a job must
 		// therefore be the same if it is done twice: only the first result is stored.

@@ -132,7 +132,7 @@ func submitJob(ctx context.Context, c *client.Client, file string) error {
 
 func processJobs(ctx context.Context, c *client.Client) error {
 	return client.NewChan[string](c, "images", 100).Work(ctx, 1, func(ctx context.Context, job *client.Delivery[string]) error {
-		return work(ctx, fmt.Sprintf("resize %s, attempt %d", job.Value, job.Attempt)) // must return an error if it stops early
+		return work(ctx, fmt.Sprintf("resize %s, attempt %d", job.Value, job.Attempt))
 	})
 }
 
