@@ -6,7 +6,7 @@ import { Limiter, type LimiterOptions } from "./limiter.js";
 import { LockManager } from "./locks.js";
 import { type MapSettings, SharedMap } from "./map.js";
 import { Once, type OnceSettings } from "./once.js";
-import { graceOf } from "./options.js";
+import { graceOf, WAIT } from "./options.js";
 import { ping } from "./ping.js";
 import { Queue, type QueueOptions } from "./queue.js";
 import { Semaphore, type SemaphoreSettings } from "./semaphore.js";
@@ -27,7 +27,8 @@ export class Client {
   readonly locks: LockManager;
 
   /** Creates a client. Throws if an option is invalid or a configured file cannot be loaded. */
-  constructor(options?: ClientOptions) {
+  constructor(options?: ClientOptions, ...extra: []) {
+    check.noMore(extra);
     this.#calls = new Calls(settingsOf(options));
     this.locks = new LockManager(() => this.#calls);
   }
@@ -42,46 +43,54 @@ export class Client {
    * permission and tries each node once, for up to `timeout` ms in total (default: 10 s). It rejects with an UnavailableError that
    * lists each node's failure, or with a RefusedError if the credentials are rejected.
    */
-  async ping(options?: { timeout?: number | undefined; signal?: AbortSignal | undefined }): Promise<void> {
-    const { timeout = 10_000, signal } = check.options(options);
+  async ping(options?: { timeout?: number | undefined; signal?: AbortSignal | undefined }, ...extra: []): Promise<void> {
+    const { timeout = 10_000, signal } = check.options(options, WAIT, extra);
     await ping(this.#calls, check.number("timeout (ms)", timeout, 1, check.DAY), check.signal(signal));
   }
 
   /** Returns the named semaphore. All clients must use the same limit. */
-  semaphore(name: string, limit: number, settings?: SemaphoreSettings): Semaphore {
+  semaphore(name: string, limit: number, settings?: SemaphoreSettings, ...extra: []): Semaphore {
+    check.noMore(extra);
     return new Semaphore(this.#calls, name, limit, settings);
   }
 
-  election(name: string): Election {
+  election(name: string, ...extra: []): Election {
+    check.noMore(extra);
     return new Election(this.#calls, name);
   }
 
   /** Returns the named shard set. `count` (1 to 1,024) must match the workers' shard count. */
-  shards(name: string, count: number): Shards {
+  shards(name: string, count: number, ...extra: []): Shards {
+    check.noMore(extra);
     return new Shards(this.#calls, name, count);
   }
 
   /** Returns the named queue. Received elements are not validated against `T`. */
-  queue<T = unknown>(name: string, options?: QueueOptions): Queue<T> {
+  queue<T = unknown>(name: string, options?: QueueOptions, ...extra: []): Queue<T> {
+    check.noMore(extra);
     return new Queue(this.#calls, name, options);
   }
 
-  limiter(name: string, options: LimiterOptions): Limiter {
+  limiter(name: string, options: LimiterOptions, ...extra: []): Limiter {
+    check.noMore(extra);
     return new Limiter(this.#calls, name, options);
   }
 
   /** Returns the named Once. The stored value is not validated against `T`. */
-  once<T = unknown>(name: string, settings?: OnceSettings): Once<T> {
+  once<T = unknown>(name: string, settings?: OnceSettings, ...extra: []): Once<T> {
+    check.noMore(extra);
     return new Once(this.#calls, name, settings);
   }
 
   /** Returns the named Flight. Values from other callers are not validated against `T`. */
-  flight<T = unknown>(name: string, settings?: FlightSettings): Flight<T> {
+  flight<T = unknown>(name: string, settings?: FlightSettings, ...extra: []): Flight<T> {
+    check.noMore(extra);
     return new Flight(this.#calls, this.#flights, name, settings);
   }
 
   /** Returns the named map. Stored values are not validated against `V`. */
-  map<V = unknown>(name: string, settings?: MapSettings): SharedMap<V> {
+  map<V = unknown>(name: string, settings?: MapSettings, ...extra: []): SharedMap<V> {
+    check.noMore(extra);
     return new SharedMap(this.#calls, name, settings);
   }
 
@@ -99,8 +108,8 @@ export class Client {
    *
    * Do not await this method while holding a lock or any other object: the shutdown waits for you to release it.
    */
-  async shutdown(options?: { grace?: number | undefined }): Promise<boolean> {
-    return (this.#shutdown ??= this.#calls.shutdown(graceOf(check.options(options).grace)));
+  async shutdown(options?: { grace?: number | undefined }, ...extra: []): Promise<boolean> {
+    return (this.#shutdown ??= this.#calls.shutdown(graceOf(check.options(options, ["grace"], extra).grace)));
   }
 
   /**
@@ -109,9 +118,11 @@ export class Client {
    * A hold might still be in use by a callback, an `await using` block or a `for await` body. In that case, it stays
    * held until that code finishes or the process exits. All other holds are released immediately.
    *
-   * This method waits up to two seconds for running code to finish. It never rejects.
+   * This method waits up to two seconds for running code to finish. For a grace period, use `shutdown`.
    */
-  close(): Promise<void> {
+  close(...extra: []): Promise<void> {
+    // Other arguments are allowed, because this method can be an event listener.
+    if (Object.hasOwn((extra as unknown[])[0] ?? {}, "grace")) return Promise.reject(new TypeError("close has no grace period; use shutdown"));
     return (this.#closed ??= this.#calls.close());
   }
 

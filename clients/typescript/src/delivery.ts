@@ -2,7 +2,6 @@ import type { Grant } from "./calls.js";
 import * as check from "./check.js";
 import { messageOf } from "./errors.js";
 import { Hold } from "./hold.js";
-import { jobResult } from "./loops.js";
 import { ignore } from "./waiting.js";
 
 const MAX_REASON_BYTES = 1024;
@@ -20,7 +19,7 @@ export class Delivery<T> extends Hold {
   readonly attempt: number;
   /** The fencing token, which increases with each delivery of the element. */
   readonly token: bigint;
-  /** @internal Whether the program has rejected the attempt, but not the element. */
+  /** @internal Whether the program has rejected the attempt, and the element is still in its queue. */
   failed = false;
 
   /** @internal */
@@ -49,15 +48,17 @@ export class Delivery<T> extends Hold {
    */
   async nack(reason = "", options?: { permanent?: boolean | undefined }): Promise<void> {
     if (typeof reason !== "string") throw new TypeError(`reason must be a string, not ${check.show(reason)}`);
-    const permanent = Boolean(check.options(options).permanent);
+    const permanent = check.flag("permanent", check.options(options, ["permanent"]).permanent);
     const { read } = new TextEncoder().encodeInto(reason, new Uint8Array(MAX_REASON_BYTES));
     const shortened = Buffer.from(reason.slice(0, read)).toString();
-    this.failed = !permanent;
+    this.failed = true;
     await this.settle("channels:nack", "delivery", { reason: shortened, permanent });
+    this.failed = !permanent;
   }
 
   /** Returns the element to the queue without increasing its attempt count. Use this on shutdown. See `release`. */
-  requeue(): Promise<void> {
+  async requeue(...extra: []): Promise<void> {
+    check.noMore(extra);
     if (!this.released) this.markUnused();
     return this.release();
   }
@@ -68,16 +69,16 @@ export class Delivery<T> extends Hold {
   }
 
   /** @internal Runs the callback, and settles the delivery by its outcome unless the callback has done so. */
-  async handle<R>(callback: (delivery: this) => R): Promise<R> {
+  async handle<R>(callback: (delivery: this) => Promise<R>): Promise<R> {
     let result: R;
     try {
-      result = jobResult(await callback(this));
+      result = await callback(this);
     } catch (error) {
       // If this fails too, the release gives the element back.
       if (!this.released) await this.nack(messageOf(error)).catch(ignore);
       throw error;
     }
-    if (!this.released) await this.ack();
+    if (!this.released && !this.failed) await this.ack();
     return result;
   }
 }

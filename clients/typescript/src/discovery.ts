@@ -16,13 +16,13 @@ const LONGEST_GRACE = 1000;
 
 export type NodeStatus = Status & { node: Node; cluster: string };
 
-/** Returns the status of a node, unless the node fails or has no cluster yet. */
+/** Returns the status of a node, unless the node fails. The cluster of an empty node is "". */
 export async function statusOf(node: Node, connections: Connections, timeout: number, signal?: Cancellation): Promise<NodeStatus | undefined> {
   const result = await connections.exchange(node, { path: "/v1/status", headers: "", timeout, signal });
   if ("fault" in result || result.status !== 200) return undefined;
   const status: Status = parseObject(result.body) ?? {};
-  const { cluster_id: id, engine_cluster_id: engine } = status;
-  return id ? { ...status, node, cluster: engine ? `${id}/${engine}` : id } : undefined;
+  const { cluster_id: id = "", engine_cluster_id: engine } = status;
+  return { ...status, node, cluster: id && engine ? `${id}/${engine}` : id };
 }
 
 /**
@@ -33,7 +33,7 @@ export async function survey(nodes: Node[], connections: Connections, cluster: s
   const began = monotonic();
   const probe = async (node: Node): Promise<NodeStatus[]> => {
     const status = await statusOf(node, connections, timeout, ended);
-    if (!status || !sameCluster(status.cluster, cluster ?? status.cluster)) return [];
+    if (!status?.cluster || !sameCluster(status.cluster, cluster ?? status.cluster)) return [];
     const grace = Math.max(status.leader_id ? GRACE : LEADERLESS_GRACE, Math.min(monotonic() - began, LONGEST_GRACE));
     onAbort(ended, afterSilence(grace, () => ended.abort()));
     return [status];

@@ -3,7 +3,7 @@ import * as check from "./check.js";
 import { Hold } from "./hold.js";
 import { type Identity, identityOf } from "./identity.js";
 import { Loop, runWithGrace } from "./loops.js";
-import { type AcquireOptions, durationOf, graceOf, splitArguments, type Waiting, waitOf, type WatchOptions } from "./options.js";
+import { ACQUIRE, type AcquireOptions, durationOf, graceOf, signalOf, splitArguments, type Waiting, waitOf, type WatchOptions } from "./options.js";
 import type { Change, Changes, Party } from "./protocol.js";
 import { ignore } from "./waiting.js";
 import { watch } from "./watch.js";
@@ -43,7 +43,8 @@ export class Leadership extends Hold {
   }
 
   /** Publishes a new leader value. If this rejects with an OutcomeUnknownError, leadership is lost. */
-  async proclaim(value: string): Promise<void> {
+  async proclaim(value: string, ...extra: []): Promise<void> {
+    check.noMore(extra);
     await this.change("elections:proclaim", "leadership", { value: check.text("value", value, MAX_VALUE_BYTES) });
   }
 
@@ -68,7 +69,7 @@ export class Election {
   campaign(value: string, options?: Waiting<CampaignOptions>): Promise<Leadership>;
   campaign(value: string, options: CampaignOptions): Promise<Leadership | null>;
   async campaign(value: string, given?: CampaignOptions, ...extra: unknown[]): Promise<Leadership | null> {
-    const options = check.options(given, extra);
+    const options = check.options(given, [...ACQUIRE, "lockDelay"], extra);
     return orNull(options.ifAvailable, this.#calls.acquire(this.#call(value, options, this.#calls.scopes.site()), leadershipOf));
   }
 
@@ -82,9 +83,7 @@ export class Election {
   run<T>(value: string, callback: (leadership: Leadership) => T): Promise<Awaited<T>>;
   run<T>(value: string, options: LeadOptions, callback: (leadership: Leadership) => T): Promise<Awaited<T>>;
   async run<T>(value: string, ...rest: [(leadership: Leadership) => T] | [LeadOptions, (leadership: Leadership) => T]): Promise<T> {
-    const [options, callback] = splitArguments(rest);
-    check.callback(callback);
-    const { signal, lockDelay, grace: given = 0 } = check.options(options);
+    const [{ signal, lockDelay, grace: given = 0 }, callback] = splitArguments(rest, ["signal", "lockDelay", "grace"]);
     const grace = graceOf(given);
     const call = this.#call(value, { signal, lockDelay }, this.#calls.scopes.site());
     const loop = new Loop(this.#calls, call.what, signal);
@@ -102,8 +101,8 @@ export class Election {
    * Yields the current leader, and yields again after every change. A null value means that there is no leader. The
    * iterator reconnects after outages.
    */
-  async *observe(options?: WatchOptions): AsyncGenerator<Leader | null, void, undefined> {
-    const signal = check.signal(check.options(options).signal);
+  async *observe(options?: WatchOptions, ...extra: []): AsyncGenerator<Leader | null, void, undefined> {
+    const signal = signalOf(options, extra);
     const loop = new Loop(this.#calls, `election ${JSON.stringify(this.name)}`, signal);
     let last: Leader | null | undefined;
     for (;;) {
@@ -117,7 +116,8 @@ export class Election {
   }
 
   /** Returns the current leader, or null if there is no leader. */
-  async leader(): Promise<Leader | null> {
+  async leader(...extra: []): Promise<Leader | null> {
+    check.noMore(extra);
     return leaderOrNull(await getLeader(this.#calls, this.name));
   }
 

@@ -14,10 +14,17 @@ export class CoorddError extends Error {
 /** The cluster did not respond in time. The call had no effect and is safe to retry. */
 export class UnavailableError extends CoorddError {
   override name = "UnavailableError";
+  /** Set if all endpoints belong to another cluster. */
+  declare readonly reason?: "WRONG_CLUSTER";
 }
 
 /** @internal Every node belongs to another cluster. */
-export class WrongCluster extends UnavailableError {}
+export class WrongCluster extends UnavailableError {
+  override readonly reason = "WRONG_CLUSTER";
+}
+
+/** @internal Every node has been ready in another cluster for the outage limit, so the client's cluster will not return. */
+export class ClusterReplaced extends WrongCluster {}
 
 /** A write such as `put` or `ack` may or may not have taken effect. `cause` is the underlying error. */
 export class OutcomeUnknownError extends CoorddError {

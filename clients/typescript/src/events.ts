@@ -1,8 +1,12 @@
 // The events of rule K11. Each has a channel of node:diagnostics_channel, such as coordd:retry.
 
 import { type Channel, channel } from "node:diagnostics_channel";
+import { CoorddError } from "./errors.js";
 
-/** The message types of the `coordd:*` diagnostics channels. Nodes are identified by `host:port`. */
+/**
+ * The message types of the `coordd:*` diagnostics channels. Nodes are identified by `host:port`. If its channel has no
+ * subscriber, any event except `retry` and `failover` is emitted as a process warning instead.
+ */
 export interface Events {
   /** A request is being retried. */
   retry: { node: string; path: string; reason: string };
@@ -17,17 +21,24 @@ export interface Events {
   overrun: { object: string };
   /** The client switched to a cluster that was restored from a backup. */
   restored: { node: string; cluster: string };
-  /**
-   * A job failed, or a long-running call such as `work` is retrying after an error. Retries are reported at most once a
-   * minute. If the call has lost its credentials or permissions, it also emits a process warning.
-   */
+  /** A job failed, or a long-running call such as `work` is retrying after an error. Retries are reported at most once a minute. */
   failed: { object: string; reason: string; error: unknown };
 }
 
 /** If Node collects a channel that nobody refers to, it can drop a subscription that follows soon after. */
 const channels: Partial<Record<keyof Events, Channel>> = {};
 
+/** Describes the events that a program must not miss. */
+const warnings: { [Name in keyof Events]?: (message: Events[Name]) => string } = {
+  lost: ({ object, reason }) => `${object} was lost: ${reason}`,
+  overrun: ({ object }) => `${object} was lost and can now go to another client, but its work is still running`,
+  restored: ({ node, cluster }) => `switched to the restored cluster ${cluster} at ${node}`,
+  failed: ({ object, reason, error }) => `${object}: ${(Error.isError(error) && !(error instanceof CoorddError) && error.stack) || reason}`,
+};
+
 /** @internal */
 export function publish<Name extends keyof Events>(name: Name, message: Events[Name]): void {
-  (channels[name] ??= channel(`coordd:${name}`)).publish(message);
+  const events = (channels[name] ??= channel(`coordd:${name}`));
+  if (events.hasSubscribers) events.publish(message);
+  else if (warnings[name]) process.emitWarning(warnings[name](message), "CoorddWarning");
 }

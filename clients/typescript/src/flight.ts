@@ -6,7 +6,7 @@ import { withSignals } from "./cancellation.js";
 import * as check from "./check.js";
 import { clearTimeout, setTimeout } from "./clock.js";
 import { MAX_KEEP, type OnceRun } from "./once.js";
-import { durationOf, splitArguments, waitOf } from "./options.js";
+import { durationOf, splitArguments, WAIT, waitOf } from "./options.js";
 import { SharedCall } from "./shared-call.js";
 
 export interface FlightSettings {
@@ -36,7 +36,7 @@ export class Flight<T = unknown> {
     this.#calls = calls;
     this.#table = table;
     this.name = check.name("the flight name", name);
-    this.#keep = durationOf("keep", check.options(settings).keep, 0, MAX_KEEP);
+    this.#keep = durationOf("keep", check.options(settings, ["keep"]).keep, 0, MAX_KEEP);
   }
 
   /**
@@ -56,10 +56,8 @@ export class Flight<T = unknown> {
   do<R extends T>(key: string, options: FlightOptions, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
   async do(key: string, ...rest: [(run: OnceRun) => unknown] | [FlightOptions, (run: OnceRun) => unknown]): Promise<unknown> {
     const name = check.name("the flight's NAME/KEY", `${this.name}/${check.text("the key", key, Infinity)}`);
-    const [given, callback] = splitArguments(rest);
-    check.callback(callback);
-    const options = check.options(given);
-    const { signal, timeout } = waitOf({ signal: options.signal, timeout: options.timeout });
+    const [options, callback] = splitArguments(rest, WAIT);
+    const { signal, timeout } = waitOf(options);
     const { scopes, draining } = this.#calls;
     const [outer, site] = [scopes.current(), scopes.site()];
     const isRefused = (): boolean => draining.aborted && !scopes.isWork(outer, signal);

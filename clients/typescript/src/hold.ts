@@ -143,9 +143,14 @@ export abstract class Hold {
     if (!session.loss() || session.loss() === "closed") session.unused = requestId;
   }
 
-  /** @internal Whether the program has ended the hold. */
+  /** @internal Whether the program has ended the hold, or a change that ends it is in progress. */
   get released(): boolean {
-    return this.#released !== undefined;
+    return this.#released !== undefined || this.#settling;
+  }
+
+  /** @internal Whether the work was told to stop before it ended the hold. Unlike `signal`, this creates no AbortController. */
+  get interrupted(): boolean {
+    return !this.released && (this.lost || this.#controller?.signal.aborted === true);
   }
 
   /** @internal Sends a change of the hold, which names the hold in `field` (rule K10). */
@@ -196,7 +201,7 @@ export abstract class Hold {
 
   /** Gives notice that the client is closing, and reports whether work may still be running under the hold (rule K31). */
   #keep(timedOut: boolean): boolean {
-    if (this.#released || this.#settling || !(this.#inUse || timedOut)) return false;
+    if (this.released || !(this.#inUse || timedOut)) return false;
     this.#notify("closed");
     return true;
   }

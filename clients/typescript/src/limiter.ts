@@ -1,7 +1,7 @@
 import { type Calls, orNull } from "./calls.js";
 import * as check from "./check.js";
 import { OutcomeUnknownError } from "./errors.js";
-import { waitOf, type WaitOptions } from "./options.js";
+import { WAIT, waitOf, type WaitOptions } from "./options.js";
 
 /** All clients must use the same rate and burst for a limiter. Otherwise, calls reject with a RefusedError (`MISMATCH`). */
 export interface LimiterOptions {
@@ -24,15 +24,15 @@ export class Limiter {
 
   /** @internal */
   constructor(calls: Calls, name: string, options: LimiterOptions) {
-    const { rate, burst } = check.options(options);
+    const { rate, burst } = check.options(options, ["rate", "burst"]);
     this.#calls = calls;
     this.name = check.name("the limiter name", name);
     this.#bucket = { rate: check.number("rate", rate, 0, Number.MAX_VALUE), burst: check.integer("burst", burst, 1) };
   }
 
   /** Waits for tokens and consumes them. There is nothing to release. An aborted call may still have consumed tokens. */
-  async acquire(given?: TakeOptions): Promise<void> {
-    const options = check.options(given);
+  async acquire(given?: TakeOptions, ...extra: []): Promise<void> {
+    const options = check.options(given, [...WAIT, "tokens"], extra);
     const { name } = this;
     const body = { name, bucket: this.#bucket, count: check.integer("tokens", options.tokens ?? 1, 1) };
     const what = `take tokens from ${JSON.stringify(name)}`;
@@ -45,7 +45,7 @@ export class Limiter {
   }
 
   /** Consumes tokens if they are available immediately. Resolves to true on success. */
-  async tryAcquire(options?: Pick<TakeOptions, "tokens">): Promise<boolean> {
-    return (await orNull(true, this.acquire({ tokens: check.options(options).tokens, timeout: 0 }))) !== null;
+  async tryAcquire(options?: Pick<TakeOptions, "tokens">, ...extra: []): Promise<boolean> {
+    return (await orNull(true, this.acquire({ tokens: check.options(options, ["tokens"], extra).tokens, timeout: 0 }))) !== null;
   }
 }

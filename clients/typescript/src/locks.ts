@@ -5,13 +5,13 @@ import { onAbort } from "./cancellation.js";
 import * as check from "./check.js";
 import { HoldLostError, RevokedLock } from "./errors.js";
 import { Hold } from "./hold.js";
-import { Throttle } from "./loops.js";
-import { type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
+import { ACQUIRE, type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
 import { duration } from "./protocol.js";
 import { type LocalRequest, type LockManagerSnapshot, type LockMode, type QueryOptions, snapshot } from "./query.js";
 import { steal } from "./steal.js";
 
 const MAX_NAMES = 1024;
+const OPTIONS = [...ACQUIRE, "mode", "steal", "note", "minHold", "lockDelay"] as const;
 
 export interface LockOptions extends AcquireOptions {
   /** Default: `exclusive`. */
@@ -76,8 +76,8 @@ export class LockManager {
   request<T>(name: string, options: Waiting<LockOptions>, callback: (lock: Lock) => T): Promise<Awaited<T>>;
   request<T>(name: string, options: LockOptions, callback: (lock: Lock | null) => T): Promise<Awaited<T>>;
   async request<T>(name: string, ...rest: [(lock: never) => T] | [LockOptions, (lock: never) => T]): Promise<T> {
-    const [options, callback] = splitArguments(rest);
-    return this.#request(check.callback(callback), parse([name], options), this.#calls().scopes.site());
+    const [options, callback] = splitArguments<LockOptions, never, T>(rest, OPTIONS);
+    return this.#request(callback, parse([name], options), this.#calls().scopes.site());
   }
 
   /** Like `request`, but acquires 1 to 1,024 locks atomically. You can list them in any order without risking a deadlock. */
@@ -85,35 +85,35 @@ export class LockManager {
   requestAll<T>(names: readonly string[], options: Waiting<LockAllOptions>, callback: (locks: Locks) => T): Promise<Awaited<T>>;
   requestAll<T>(names: readonly string[], options: LockAllOptions, callback: (locks: Locks | null) => T): Promise<Awaited<T>>;
   async requestAll<T>(names: readonly string[], ...rest: [(locks: never) => T] | [LockAllOptions, (locks: never) => T]): Promise<T> {
-    const [options, callback] = splitArguments(rest);
-    return this.#request(check.callback(callback), parseAll(names, options), this.#calls().scopes.site());
+    const [options, callback] = splitArguments<LockOptions, never, T>(rest, OPTIONS);
+    return this.#request(callback, parseAll(names, options), this.#calls().scopes.site());
   }
 
   /** Waits for the lock and returns a hold. Release it with `await using` or `release`. */
   acquire(name: string, options?: Waiting<LockOptions>): Promise<LockHold>;
   acquire(name: string, options: LockOptions): Promise<LockHold | null>;
   async acquire(name: string, options?: LockOptions, ...extra: unknown[]): Promise<LockHold | null> {
-    return this.#acquire(parse([name], check.options(options, extra)), this.#calls().scopes.site());
+    return this.#acquire(parse([name], check.options<LockOptions>(options, OPTIONS, extra)), this.#calls().scopes.site());
   }
 
   /** Like `acquire`, but acquires several locks atomically and returns a single hold. */
   acquireAll(names: readonly string[], options?: Waiting<LockAllOptions>): Promise<LockHold>;
   acquireAll(names: readonly string[], options: LockAllOptions): Promise<LockHold | null>;
   async acquireAll(names: readonly string[], options?: LockAllOptions, ...extra: unknown[]): Promise<LockHold | null> {
-    return this.#acquire(parseAll(names, check.options(options, extra)), this.#calls().scopes.site());
+    return this.#acquire(parseAll(names, check.options<LockOptions>(options, OPTIONS, extra)), this.#calls().scopes.site());
   }
 
   /**
    * Lists lock holders and waiters across the cluster. Each lock is read separately, so the result is not a consistent
    * snapshot.
    */
-  async query(options?: QueryOptions): Promise<LockManagerSnapshot> {
+  async query(options?: QueryOptions, ...extra: []): Promise<LockManagerSnapshot> {
     const local = new Map([...this.#requests].map(([name, requests]) => [name, [...requests]]));
-    return snapshot(this.#calls(), check.options(options), local);
+    return snapshot(this.#calls(), check.options(options, ["name", "prefix"], extra), local);
   }
 
-  async #request<T>(given: (lock: never) => T, request: LockRequest, site: string | undefined): Promise<T> {
-    const callback = given as (lock: LockHold | null) => T;
+  async #request<T>(given: (lock: never) => Promise<T>, request: LockRequest, site: string | undefined): Promise<T> {
+    const callback = given as (lock: LockHold | null) => Promise<T>;
     const hold = await this.#acquire(request, site);
     if (!hold) return callback(null);
     try {
@@ -194,31 +194,24 @@ interface LockRequest {
   lockDelay: number;
 }
 
-function parseAll(names: unknown, options: LockOptions | undefined): LockRequest {
+function parseAll(names: unknown, options: LockOptions): LockRequest {
   if (!Array.isArray(names)) throw new TypeError(`the names must be an array, not ${check.show(names)}`);
-  if (options?.steal) throw new DOMException("steal can be used with only one lock; use request or acquire", "NotSupportedError");
+  if (options.steal) throw new DOMException("steal can be used with only one lock; use request or acquire", "NotSupportedError");
   const different = [...new Set(names)].map((name) => check.name("the lock name", name));
   check.integer("the number of names", different.length, 1, MAX_NAMES);
   return parse(different, options);
 }
 
-const nameWarnings = new Throttle();
-
-/** Converts a name as Web IDL does. Other libraries lock each name in an array, so an array causes a warning. */
+/** Converts a number or an object such as a URL, as Web IDL does. It refuses what would lock an unintended name, such as "undefined". */
 function nameOf(given: unknown): string {
-  if (typeof given === "symbol") throw new TypeError("the lock name must be a string, not a symbol");
-  const name = String(given);
-  if (typeof given === "object" && (Array.isArray(given) ? given.length > 1 : name.startsWith("[object ")) && nameWarnings.allow()) {
-    const hint = "pass a string, or use requestAll or acquireAll for several locks";
-    process.emitWarning(`${check.show(given)} is not a string, so it names the single lock ${JSON.stringify(name)}; ${hint}`, "CoorddWarning");
-  }
-  return name;
+  if (Array.isArray(given)) throw new TypeError(`the lock name must be a string, not ${check.show(given)}; use requestAll or acquireAll for several locks`);
+  const printable = typeof given === "object" ? given?.toString !== undefined : typeof given === "bigint" || Number.isSafeInteger(given);
+  return check.text("the lock name", printable && !String(given).startsWith("[object ") ? String(given) : given, Infinity);
 }
 
 /** Converts the arguments as Web IDL does, and checks them in the order of section 3.2.1. */
-function parse(givenNames: unknown[], given: LockOptions | undefined): LockRequest {
+function parse(givenNames: unknown[], options: LockOptions): LockRequest {
   const names = givenNames.map(nameOf);
-  const options = check.options(given);
   const { mode: givenMode = "exclusive" } = options as { mode?: unknown };
   const mode = String(givenMode);
   if (mode !== "exclusive" && mode !== "shared") throw new TypeError(`mode must be "exclusive" or "shared", not ${check.show(mode)}`);

@@ -1,6 +1,5 @@
 // Retry and graceful shutdown logic shared by leader loops, workers and watches.
 
-import { types } from "node:util";
 import type { Calls } from "./calls.js";
 import { onAbort, type Signal } from "./cancellation.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
@@ -27,20 +26,9 @@ export class Throttle {
   }
 }
 
-const generatorWarnings = new Throttle();
-
-/** Warns if a job may have merely created a generator, as a wrapper of a generator function does. */
-export function jobResult<R>(value: R): R {
-  if (types.isGeneratorObject(value) && generatorWarnings.allow()) {
-    process.emitWarning("a job returned a generator, which nothing runs; iterate over it inside the job", "CoorddWarning");
-  }
-  return value;
-}
-
 /** Applies the error policy to the requests of one long-running call (rule K24). */
 export class Loop {
   readonly #reports = new Throttle();
-  readonly #warnings = new Throttle();
   #established = false;
 
   constructor(
@@ -60,11 +48,8 @@ export class Loop {
       try {
         return await operation();
       } catch (error) {
-        const action = actionFor(error, this.#established);
-        if (action === "stop") throw error;
+        if (actionFor(error, this.#established) === "stop") throw error;
         if (this.#reports.allow()) reportFailure(this.what, error);
-        // Only an operator can fix this error, and the application might not subscribe to events.
-        if (action === "reload" && this.#warnings.allow()) process.emitWarning(`${this.what}: ${messageOf(error)}; retrying`, "CoorddWarning");
       }
       await this.backOff(failures);
     }

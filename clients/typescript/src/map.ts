@@ -5,7 +5,7 @@ import type { Calls } from "./calls.js";
 import * as check from "./check.js";
 import { base64Of, decode, encode, textOf } from "./json.js";
 import { Loop } from "./loops.js";
-import { durationOf, type WatchOptions } from "./options.js";
+import { durationOf, signalOf, type WatchOptions } from "./options.js";
 import { type Position, watch } from "./watch.js";
 
 const MAX_KEY_BYTES = 1024;
@@ -46,32 +46,37 @@ export class SharedMap<V = unknown> {
     this.name = check.name("the map name", name);
     this.#what = `map ${JSON.stringify(name)}`;
     this.#query = `name=${encodeURIComponent(name)}&codec=json`;
-    this.#idleTimeout = durationOf("idleTimeout", check.options(settings).idleTimeout, 1000, 3660 * check.DAY);
+    this.#idleTimeout = durationOf("idleTimeout", check.options(settings, ["idleTimeout"]).idleTimeout, 1000, 3660 * check.DAY);
   }
 
   /** Returns the key's value, or undefined if the key is absent. */
-  async get(key: string): Promise<V | undefined> {
+  async get(key: string, ...extra: []): Promise<V | undefined> {
+    check.noMore(extra);
     const value = await this.#load(key);
     return value === undefined ? undefined : this.#decode(key, value);
   }
 
-  async has(key: string): Promise<boolean> {
+  async has(key: string, ...extra: []): Promise<boolean> {
+    check.noMore(extra);
     return (await this.#load(key)) !== undefined;
   }
 
-  async set(key: string, value: V): Promise<void> {
+  async set(key: string, value: V, ...extra: []): Promise<void> {
+    check.noMore(extra);
     await this.#update("STORE", { key: encodeKey(key), value: encode("the value", value) });
   }
 
   /** Returns the key's existing value. If the key is absent, stores and returns `value`. */
-  async getOrInsert(key: string, value: V): Promise<V> {
+  async getOrInsert(key: string, value: V, ...extra: []): Promise<V> {
+    check.noMore(extra);
     const encoded = encode("the value", value);
     const { found, previous } = await this.#update("LOAD_OR_STORE", { key: encodeKey(key), value: encoded });
     return this.#decode(key, found ? previous : encoded);
   }
 
   /** Deletes the key. Resolves to true if it existed. */
-  async delete(key: string): Promise<boolean> {
+  async delete(key: string, ...extra: []): Promise<boolean> {
+    check.noMore(extra);
     return (await this.#update("DELETE", { key: encodeKey(key) })).found;
   }
 
@@ -79,25 +84,29 @@ export class SharedMap<V = unknown> {
    * Stores `value` if the current value equals `expected`. The values are compared as JSON. Resolves to true on
    * success. Pass `undefined` as `expected` to require that the key is absent.
    */
-  async compareAndSet(key: string, expected: V | undefined, value: V): Promise<boolean> {
+  async compareAndSet(key: string, expected: V | undefined, value: V, ...extra: []): Promise<boolean> {
+    check.noMore(extra);
     const fields = { key: encodeKey(key), value: encode("the value", value) };
     if (expected === undefined) return !(await this.#update("LOAD_OR_STORE", fields)).found;
     return this.#updateIfEqual(key, expected, "COMPARE_AND_SWAP", fields);
   }
 
   /** Deletes the key if its value equals `expected`. The values are compared as JSON. Resolves to true on success. */
-  async compareAndDelete(key: string, expected: V): Promise<boolean> {
+  async compareAndDelete(key: string, expected: V, ...extra: []): Promise<boolean> {
+    check.noMore(extra);
     return this.#updateIfEqual(key, expected, "COMPARE_AND_DELETE", { key: encodeKey(key) });
   }
 
-  async clear(): Promise<void> {
+  async clear(...extra: []): Promise<void> {
+    check.noMore(extra);
     await this.#update("CLEAR", {});
   }
 
   /** Returns a consistent snapshot of all entries, sorted by key. */
-  async entries(): Promise<Map<string, V>> {
+  async entries(...extra: []): Promise<Map<string, V>> {
+    check.noMore(extra);
     const { entries } = await this.#range();
-    return new Map([...entries].map(([key, value]) => [textOf(key), this.#decode(textOf(key), value)]));
+    return new Map([...entries].map(([key, value]) => this.#entry(key, value)));
   }
 
   /**
@@ -105,8 +114,8 @@ export class SharedMap<V = unknown> {
    * after outages. If it misses changes, it yields an event for each entry that changed in the meantime, followed by
    * another `synced`.
    */
-  async *watch(options?: WatchOptions): AsyncGenerator<MapEvent<V>, void, undefined> {
-    const signal = check.signal(check.options(options).signal);
+  async *watch(options?: WatchOptions, ...extra: []): AsyncGenerator<MapEvent<V>, void, undefined> {
+    const signal = signalOf(options, extra);
     const loop = new Loop(this.#calls, this.#what, signal);
     let known: Entries = new Map();
     for (;;) {
@@ -137,12 +146,18 @@ export class SharedMap<V = unknown> {
     }
   }
 
-  #event(type: "stored" | "deleted", key: string, value: string): MapEvent<V> {
-    return { type, key: textOf(key), value: this.#decode(textOf(key), value) };
+  #event(type: "stored" | "deleted", ...entry: [string, string]): MapEvent<V> {
+    const [key, value] = this.#entry(...entry);
+    return { type, key, value };
+  }
+
+  #entry(encodedKey: string, value: string): [string, V] {
+    const key = textOf(`${this.#what}: a key`, encodedKey, "delete it");
+    return [key, this.#decode(key, value)];
   }
 
   #decode(key: string, value: string): V {
-    return decode(this.#what, value, `the value of ${JSON.stringify(key)} is not JSON; replace or delete it`) as V;
+    return decode(`${this.#what}: the value of ${JSON.stringify(key)}`, value, "replace or delete it") as V;
   }
 
   async #load(key: string): Promise<string | undefined> {
@@ -162,7 +177,8 @@ export class SharedMap<V = unknown> {
     const wanted = this.#decode(key, encode("the expected value", expected));
     for (;;) {
       const old = await this.#load(key);
-      if (old === undefined || !isDeepStrictEqual(this.#decode(key, old), wanted)) return false;
+      // Another language can store -0, which `wanted` has lost.
+      if (old === undefined || !isDeepStrictEqual(JSON.parse(JSON.stringify(this.#decode(key, old))), wanted)) return false;
       if ((await this.#update(verb, { ...fields, old })).found) return true;
     }
   }

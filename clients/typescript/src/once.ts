@@ -2,10 +2,10 @@
 
 import type { Call, Calls, Grant } from "./calls.js";
 import * as check from "./check.js";
-import { CoorddError } from "./errors.js";
+import { CoorddError, isRefusal, messageOf } from "./errors.js";
 import { Hold } from "./hold.js";
-import { decode, encode, textOf } from "./json.js";
-import { durationOf, splitArguments, waitOf, type WaitOptions } from "./options.js";
+import { decode, encode } from "./json.js";
+import { durationOf, splitArguments, WAIT, waitOf, type WaitOptions } from "./options.js";
 
 /** @internal */
 export const MAX_KEEP = 3660 * check.DAY;
@@ -50,7 +50,7 @@ export class Once<T = unknown> {
   constructor(calls: Calls, name: string, settings?: OnceSettings) {
     this.#calls = calls;
     this.name = check.name("the Once name", name);
-    this.#keep = durationOf("keep", check.options(settings).keep, 1, MAX_KEEP);
+    this.#keep = durationOf("keep", check.options(settings, ["keep"]).keep, 1, MAX_KEEP);
   }
 
   /**
@@ -58,15 +58,14 @@ export class Once<T = unknown> {
    *
    * If the callback throws or its hold is lost, that caller gets the error and the next caller runs its own callback.
    * The callback must therefore be idempotent. Its value must encode to at most 64 KiB of JSON, and every caller gets a
-   * decoded copy. A value of `undefined` is converted to `null`.
+   * decoded copy. A value of `undefined` is converted to `null`. If the value cannot be stored, the Once is still done:
+   * this call rejects with a TypeError or RangeError, and all other callers get `null`.
    */
   run<R extends T>(callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
   run<R extends T>(options: WaitOptions, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
   async run(...rest: [(run: OnceRun) => unknown] | [WaitOptions, (run: OnceRun) => unknown]): Promise<unknown> {
-    const [options, callback] = splitArguments(rest);
-    check.callback(callback);
+    const [options, callback] = splitArguments(rest, WAIT);
     const { name } = this;
-    const { signal, timeout } = check.options(options);
     const call: Call = {
       what: `once ${JSON.stringify(name)}`,
       path: "onces:begin",
@@ -74,14 +73,26 @@ export class Once<T = unknown> {
       queue: "exempt",
       subject: { kind: "once", name, mode: "exclusive" },
       site: this.#calls.scopes.site(),
-      ...waitOf({ signal, timeout }),
+      ...waitOf(options),
     };
     const begun = await this.#calls.acquire(call, runOrResult);
-    const work = async (run: Run): Promise<Begun> => run.complete(encode("the value", (await callback(run)) ?? null), this.#keep);
-    const { end, result = "" } = begun instanceof Run ? await begun.run(() => work(begun), signal) : begun;
+    const work = async (run: Run): Promise<Begun> => this.#store(call.what, run, await callback(run));
+    const { end, result = "" } = begun instanceof Run ? await begun.run(() => work(begun), options.signal) : begun;
     const advice = "delete the object to run the function again";
-    if (end === "ONCE_END_PANICKED") throw new CoorddError(`${call.what}: the function panicked in a Go program (${textOf(result)}); ${advice}`);
-    return result === "" ? null : decode(call.what, result, `the stored value is not JSON; ${advice}`);
+    if (end === "ONCE_END_PANICKED") throw new CoorddError(`${call.what}: the function panicked in a Go program (${Buffer.from(result, "base64").toString()}); ${advice}`);
+    return result === "" ? null : decode(`${call.what}: the stored value`, result, advice);
+  }
+
+  /** Records that the function has succeeded, even if its value is refused, so that it does not run again. */
+  async #store(what: string, run: Run, value: unknown): Promise<Begun> {
+    try {
+      return await run.complete(encode("the value", value ?? null), this.#keep);
+    } catch (cause) {
+      if (cause instanceof CoorddError && !isRefusal(cause, "LIMIT")) throw cause;
+      await run.complete("", this.#keep);
+      const Refusal = cause instanceof RangeError || cause instanceof CoorddError ? RangeError : TypeError;
+      throw new Refusal(`${what} is done and will not run again, but it has no value: ${messageOf(cause)}`, { cause });
+    }
   }
 }
 

@@ -25,6 +25,16 @@ export interface WatchOptions {
   signal?: AbortSignal | undefined;
 }
 
+/** @internal The names of the options in WaitOptions and AcquireOptions. */
+export const WAIT = ["signal", "timeout"] as const;
+/** @internal */
+export const ACQUIRE = [...WAIT, "ifAvailable"] as const;
+
+/** @internal Checks the arguments of an iterator, and returns its signal. */
+export function signalOf(options: WatchOptions | undefined, extra: unknown[]): AbortSignal | undefined {
+  return check.signal(check.options(options, ["signal"], extra).signal);
+}
+
 /** @internal Checks the options that all waiting calls have, and returns them as fields of a Call. */
 export function waitOf(options: AcquireOptions): { timeout: number; signal: AbortSignal | undefined } {
   const timeout = check.timeout(options.timeout);
@@ -41,7 +51,11 @@ export function graceOf(ms = 20_000): number {
   return check.number("grace (ms)", ms, 0, 24 * check.DAY);
 }
 
-/** @internal Takes apart the arguments `(callback)` or `(options, callback)`. */
-export function splitArguments<O, F>(rest: [F] | [O, F]): [O | undefined, F] {
-  return rest.length > 1 ? (rest as [O, F]) : [undefined, rest[0] as F];
+/** @internal Checks the arguments `(callback)` or `(options, callback)`. */
+export function splitArguments<O extends object, A, R>(
+  rest: [(argument: A) => R] | [O, (argument: A) => R],
+  known: readonly (keyof O & string)[],
+): [Partial<O>, (argument: A) => Promise<R>] {
+  const [options, callback, ...extra] = rest.length > 1 ? (rest as [O, (argument: A) => R]) : [undefined, rest[0] as (argument: A) => R];
+  return [check.options(options, known, extra), check.callback(callback)];
 }

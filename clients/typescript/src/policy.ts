@@ -1,6 +1,6 @@
 // The error policy of long-running calls (rule K24). clients/vectors/values/policy.json has its test vectors.
 
-import { RefusedError, UnavailableError, WrongCluster } from "./errors.js";
+import { ClusterReplaced, RefusedError, UnavailableError } from "./errors.js";
 
 /**
  * What a loop does after an error. Every action except `stop` repeats the call after a backoff. The lower layers do the rest:
@@ -29,14 +29,13 @@ export function actionFor(error: unknown, established: boolean): Action {
       return established ? "reload" : "stop";
     case "NOT_FOUND":
     case "WRONG_CLUSTER":
-      return established ? "retry" : "stop";
+      return established && !(error instanceof ClusterReplaced) ? "retry" : "stop";
     default:
       return "stop";
   }
 }
 
 function reasonOf(error: unknown): string | undefined {
-  if (error instanceof WrongCluster) return "WRONG_CLUSTER";
-  if (error instanceof UnavailableError) return "UNREACHABLE";
+  if (error instanceof UnavailableError) return error.reason ?? "UNREACHABLE";
   return error instanceof RefusedError ? error.reason : undefined;
 }

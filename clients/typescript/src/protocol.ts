@@ -43,6 +43,7 @@ export interface Status {
   process_id?: string;
   leader_id?: string;
   leading?: boolean;
+  ready?: boolean;
   members?: { peer_address: string }[];
 }
 

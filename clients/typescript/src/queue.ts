@@ -5,8 +5,8 @@ import * as check from "./check.js";
 import { Delivery, type Received } from "./delivery.js";
 import { isRefusal, QueueClosedError } from "./errors.js";
 import { decode, encode } from "./json.js";
-import { Loop, Throttle } from "./loops.js";
-import { type AcquireOptions, durationOf, graceOf, splitArguments, type Waiting, waitOf, type WaitOptions } from "./options.js";
+import { Loop } from "./loops.js";
+import { ACQUIRE, type AcquireOptions, durationOf, graceOf, signalOf, splitArguments, WAIT, type Waiting, waitOf, type WaitOptions } from "./options.js";
 import { withProgress } from "./progress.js";
 import { duration } from "./protocol.js";
 import { Sender } from "./sender.js";
@@ -17,9 +17,7 @@ import { Worker } from "./worker.js";
 const MAX_CAPACITY = 65_536;
 const MAX_CONCURRENCY = 10_000;
 const LONGEST_DELAY = 366 * check.DAY;
-const PUT_OPTIONS = ["delay", "signal", "timeout"];
-
-const optionWarnings = new Throttle();
+const PUT_OPTIONS = [...WAIT, "delay"] as const;
 
 export interface QueueOptions {
   /** The maximum number of elements, from 1 to 65,536. All clients must use the same capacity. Default: 65,536. */
@@ -67,7 +65,7 @@ export class Queue<T = unknown> {
   constructor(calls: Calls, name: string, options?: QueueOptions) {
     this.#calls = calls;
     this.name = check.name("the queue name", name);
-    this.capacity = check.integer("capacity", check.options(options).capacity ?? MAX_CAPACITY, 1, MAX_CAPACITY);
+    this.capacity = check.integer("capacity", check.options(options, ["capacity"]).capacity ?? MAX_CAPACITY, 1, MAX_CAPACITY);
   }
 
   /**
@@ -75,13 +73,9 @@ export class Queue<T = unknown> {
    * element was not added. If the signal aborts while the request is in flight, the call rejects with an
    * OutcomeUnknownError.
    */
-  async put(value: T, given?: PutOptions): Promise<void> {
-    const options = check.options(given);
+  async put(value: T, given?: PutOptions, ...extra: []): Promise<void> {
+    const options = check.options(given, PUT_OPTIONS, extra);
     const { name } = this;
-    const unknown = Object.keys(options).find((key) => !PUT_OPTIONS.includes(key));
-    if (unknown !== undefined && optionWarnings.allow()) {
-      process.emitWarning(`queue ${JSON.stringify(name)}: put ignores the option ${check.show(unknown)}; only its first argument is sent`, "CoorddWarning");
-    }
     const delay = durationOf("delay", options.delay ?? 0, 0, LONGEST_DELAY);
     const call = this.#call("put into", "send", { element: encode("the element", value), delay });
     await this.#calls.change({ ...call, queue: [name], subject: { kind: "chan", name, mode: "send" }, ...waitOf(options) }).catch(rethrow);
@@ -101,11 +95,11 @@ export class Queue<T = unknown> {
    * Nothing can be sent while an iterator blocks the event loop. The client flushes its buffer after each step that
    * blocks for more than 10 ms, but values yielded in a burst before such a step must wait for it.
    */
-  async sendAll(values: (Iterable<T> | AsyncIterable<T>) & object, given?: PutOptions): Promise<number> {
+  async sendAll(values: (Iterable<T> | AsyncIterable<T>) & object, given?: PutOptions, ...extra: []): Promise<number> {
     const sender = new Sender();
     const trace = Trace.begin({ kind: "chan", name: this.name, mode: "send" });
     try {
-      const options = check.options(given);
+      const options = check.options(given, PUT_OPTIONS, extra);
       const delay = durationOf("delay", options.delay ?? 0, 0, LONGEST_DELAY);
       const wait = { ...waitOf(options), traceparent: trace?.traceparent };
       const send = (batch: string[]): Promise<number> => this.#sendBatch(batch, delay, wait).catch(rethrow);
@@ -130,7 +124,7 @@ export class Queue<T = unknown> {
   get(options?: Waiting<AcquireOptions>): Promise<Delivery<T>>;
   get(options: AcquireOptions): Promise<Delivery<T> | null>;
   async get(given?: AcquireOptions, ...extra: unknown[]): Promise<Delivery<T> | null> {
-    const options = check.options(given, extra);
+    const options = check.options(given, ACQUIRE, extra);
     // Unlike `giveBack`, this does not make an aborted call wait for the cluster.
     const onSession: Call["onSession"] = (session, requestId) => void (session.unused = requestId);
     return orNull(options.ifAvailable, this.#receive({ ...waitOf(options), onSession }));
@@ -143,14 +137,15 @@ export class Queue<T = unknown> {
    * worker adopts it.
    *
    * The promise resolves when the queue is closed and empty, or when `signal` or `Client.shutdown` stops the worker.
-   * Jobs that fail during the shutdown are requeued. The promise can also reject with a RefusedError or a
-   * ClientClosedError. It settles only after all callbacks have finished.
+   * Jobs that fail during the shutdown are requeued. A job whose signal has aborted is never acknowledged, unless it
+   * calls `ack` itself. The promise can also reject with a RefusedError or a ClientClosedError, or with an
+   * UnavailableError if the cluster was replaced. It settles only after all callbacks have finished.
    */
   work(callback: (job: Delivery<T>) => unknown): Promise<void>;
   work(options: WorkOptions, callback: (job: Delivery<T>) => unknown): Promise<void>;
   async work(...rest: [(job: Delivery<T>) => unknown] | [WorkOptions, (job: Delivery<T>) => unknown]): Promise<void> {
-    const [options, callback] = splitArguments(rest);
-    const { concurrency = 1, signal, grace, maxWorkerBackoff = 10_000 } = check.options(options);
+    const [options, callback] = splitArguments(rest, ["concurrency", "signal", "grace", "maxWorkerBackoff"]);
+    const { concurrency = 1, signal, grace, maxWorkerBackoff = 10_000 } = options;
     const worker = new Worker<T>(this.#calls, {
       what: `queue ${JSON.stringify(this.name)}`,
       concurrency: check.integer("concurrency", concurrency, 1, MAX_CONCURRENCY),
@@ -158,7 +153,7 @@ export class Queue<T = unknown> {
       maxBackoff: check.number("maxWorkerBackoff (ms)", maxWorkerBackoff, 0, check.DAY),
       capacity: this.capacity,
       receive: (call, priority, capacity) => this.#receive(call, priority, capacity),
-      callback: check.callback(callback),
+      callback,
     });
     await worker.run(check.signal(signal));
   }
@@ -171,11 +166,9 @@ export class Queue<T = unknown> {
   process<R>(callback: (delivery: Delivery<T>) => R): Promise<Awaited<R>>;
   process<R>(options: WaitOptions, callback: (delivery: Delivery<T>) => R): Promise<Awaited<R>>;
   async process<R>(...rest: [(delivery: Delivery<T>) => R] | [WaitOptions, (delivery: Delivery<T>) => R]): Promise<R> {
-    const [options, callback] = splitArguments(rest);
-    check.callback(callback);
-    const { signal, timeout } = check.options(options);
-    const delivery = await this.get({ signal, timeout });
-    return delivery.run(() => delivery.handle(callback), signal);
+    const [options, callback] = splitArguments(rest, WAIT);
+    const delivery = await this.get(options);
+    return delivery.run(() => delivery.handle(callback), options.signal);
   }
 
   /**
@@ -185,8 +178,8 @@ export class Queue<T = unknown> {
    *
    * Like `work`, it keeps retrying while the cluster is unavailable.
    */
-  async *deliveries(options?: Pick<WaitOptions, "signal">): AsyncGenerator<Delivery<T>, void, undefined> {
-    const signal = check.signal(check.options(options).signal);
+  async *deliveries(options?: Pick<WaitOptions, "signal">, ...extra: []): AsyncGenerator<Delivery<T>, void, undefined> {
+    const signal = signalOf(options, extra);
     const loop = new Loop(this.#calls, `queue ${JSON.stringify(this.name)}`, signal);
     for (let unsettled = 0; ; ) {
       let delivery: Delivery<T>;
@@ -221,7 +214,8 @@ export class Queue<T = unknown> {
   }
 
   /** Returns the number of elements waiting to be delivered, including delayed elements. */
-  async size(): Promise<number> {
+  async size(...extra: []): Promise<number> {
+    check.noMore(extra);
     const channel = await this.#calls.describe("chan", this.name);
     return channel ? Number(channel.held) - Number(channel.unacknowledged) : 0;
   }
@@ -236,8 +230,9 @@ export class Queue<T = unknown> {
   }
 
   /** Replaces the retry policy for all processes. An empty policy removes it. */
-  async setRetryPolicy(given: RetryPolicy): Promise<void> {
-    const { maxAttempts = 0, backoff = 0, maxBackoff = 0, deadLetter } = check.options(given);
+  async setRetryPolicy(given: RetryPolicy, ...extra: []): Promise<void> {
+    if (Object(given) !== given) throw new TypeError(`the policy must be an object, not ${check.show(given)}; pass {} to remove the policy`);
+    const { maxAttempts = 0, backoff = 0, maxBackoff = 0, deadLetter } = check.options(given, ["maxAttempts", "backoff", "maxBackoff", "deadLetter"], extra);
     const policy = {
       max_attempts: check.integer("maxAttempts", maxAttempts, 0),
       backoff: duration(check.number("backoff (ms)", backoff, 0, LONGEST_DELAY)),
@@ -255,9 +250,9 @@ export class Queue<T = unknown> {
       subject: { kind: "chan", name, mode: "receive" },
       ...wait,
     };
-    const undecodable = "the element is not JSON and was returned to the queue; set a retry policy to dead-letter it";
+    const advice = "the element was returned to the queue, and a retry policy can dead-letter it";
     return this.#calls
-      .acquire(call, (received: Received, grant) => new Delivery(grant, received, decode(call.what, received.element, undecodable) as T))
+      .acquire(call, (received: Received, grant) => new Delivery(grant, received, decode(call.what, received.element, advice) as T))
       .catch(rethrow);
   }
 

@@ -1,7 +1,9 @@
 import { type Call, type Calls, type Grant, orNull } from "./calls.js";
 import * as check from "./check.js";
 import { Hold } from "./hold.js";
-import { type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
+import { ACQUIRE, type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
+
+const OPTIONS = [...ACQUIRE, "group", "permits"] as const;
 
 export interface SemaphoreSettings {
   /** Deletes the semaphore after this many ms without use. This option takes effect only when the semaphore is created. */
@@ -49,18 +51,17 @@ export class Semaphore {
     this.#calls = calls;
     this.name = check.name("the semaphore name", name);
     this.limit = check.integer("limit", limit, 1);
-    this.#idleTimeout = durationOf("idleTimeout", check.options(settings).idleTimeout, 1000, 3660 * check.DAY);
+    this.#idleTimeout = durationOf("idleTimeout", check.options(settings, ["idleTimeout"]).idleTimeout, 1000, 3660 * check.DAY);
   }
 
   /** Waits for a permit. Rejects with a RefusedError (`MISMATCH`) if the semaphore exists with a different limit. */
   acquire(options?: Waiting<SemaphoreOptions>): Promise<Permit>;
   acquire(options: SemaphoreOptions): Promise<Permit | null>;
   async acquire(given?: SemaphoreOptions, ...extra: unknown[]): Promise<Permit | null> {
-    return this.#acquire(check.options(given, extra), this.#calls.scopes.site());
+    return this.#acquire(check.options(given, OPTIONS, extra), this.#calls.scopes.site());
   }
 
-  #acquire(given: SemaphoreOptions | undefined, site: string | undefined): Promise<Permit | null> {
-    const options = check.options(given);
+  #acquire(options: SemaphoreOptions, site: string | undefined): Promise<Permit | null> {
     const { name, limit } = this;
     const group = check.text("group", options.group ?? "", 256);
     const count = options.permits === undefined ? undefined : check.integer("permits", options.permits, 1, limit);
@@ -82,9 +83,9 @@ export class Semaphore {
   request<T>(options: Waiting<SemaphoreOptions>, callback: (permit: Permit) => T): Promise<Awaited<T>>;
   request<T>(options: SemaphoreOptions, callback: (permit: Permit | null) => T): Promise<Awaited<T>>;
   async request<T>(...rest: [(permit: never) => T] | [SemaphoreOptions, (permit: never) => T]): Promise<T> {
-    const [options, given] = splitArguments(rest);
-    const callback = check.callback(given) as (permit: Permit | null) => T;
+    const [options, given] = splitArguments(rest, OPTIONS);
+    const callback = given as (permit: Permit | null) => Promise<T>;
     const permit = await this.#acquire(options, this.#calls.scopes.site());
-    return permit ? permit.run(() => callback(permit), options?.signal) : callback(null);
+    return permit ? permit.run(() => callback(permit), options.signal) : callback(null);
   }
 }

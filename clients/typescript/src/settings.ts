@@ -73,11 +73,12 @@ export interface Settings extends Pick<ClientOptions, "caFile" | "certFile" | "k
   followsAnyCluster?: boolean;
 }
 
+const OPTIONS = ["endpoints", "ttl", "name", "outageLimit", "caFile", "certFile", "keyFile", "tokenFile", "tls", "insecure", "cluster", "detectDeadlocks"] as const;
+
 /** @internal */
 export function settingsOf(given: ClientOptions | undefined): Settings {
-  const options = check.options(given);
-  const inherited = (variable: string): string | undefined =>
-    options.endpoints === undefined ? environment(variable) : undefined;
+  const options = check.options(given, OPTIONS);
+  const inherited = (variable: string): string | undefined => (options.endpoints ? undefined : environment(variable));
   const files = {
     caFile: pathOf("caFile", options.caFile ?? inherited("COORD_CACERT")),
     certFile: pathOf("certFile", options.certFile ?? inherited("COORD_CERT")),
@@ -93,8 +94,8 @@ export function settingsOf(given: ClientOptions | undefined): Settings {
     ttl: check.number("ttl (ms)", options.ttl ?? 10_000, 500, check.DAY),
     name: check.text("name", options.name ?? basename(process.argv[1] ?? "node"), 1024),
     outageLimit: check.number("outageLimit (ms)", options.outageLimit ?? 30_000, 0, Infinity),
-    tls: options.tls === true || files.caFile !== undefined || files.certFile !== undefined,
-    detectDeadlocks: options.detectDeadlocks === true,
+    tls: check.flag("tls", options.tls) || files.caFile !== undefined || files.certFile !== undefined,
+    detectDeadlocks: check.flag("detectDeadlocks", options.detectDeadlocks),
     cluster: options.cluster ?? environment("COORD_CLUSTER"),
   };
   if ((files.certFile === undefined) !== (files.keyFile === undefined)) {
@@ -103,7 +104,7 @@ export function settingsOf(given: ClientOptions | undefined): Settings {
   if (settings.cluster !== undefined && !/^[!-~]+$/.test(check.text("cluster", settings.cluster, 256))) {
     throw new TypeError(`cluster ${check.show(settings.cluster)} is not a valid cluster ID; to find the ID, run: coordctl status`);
   }
-  if (!settings.tls) checkPlainText(settings, options.insecure === true);
+  if (!settings.tls) checkPlainText(settings, check.flag("insecure", options.insecure));
   return { ...settings, defaultCAs: settings.tls && files.caFile === undefined ? defaultCAs() : undefined };
 }
 

@@ -6,7 +6,7 @@ import * as check from "./check.js";
 import { getLeader, type Leader, leaderOrNull, leadersIn, sameLeader } from "./election.js";
 import { RefusedError } from "./errors.js";
 import { Loop } from "./loops.js";
-import type { WatchOptions } from "./options.js";
+import { signalOf, type WatchOptions } from "./options.js";
 import type { Change } from "./protocol.js";
 import { watch } from "./watch.js";
 
@@ -51,7 +51,8 @@ export class Shards {
    * Returns the current owner of a shard (0 to `count` - 1), or null if it is unassigned. Rejects with a RefusedError
    * (`MISMATCH`) if the workers use a different shard count.
    */
-  async owner(shard: number): Promise<Leader | null> {
+  async owner(shard: number, ...extra: []): Promise<Leader | null> {
+    check.noMore(extra);
     check.integer("the shard", shard, 0, this.count - 1);
     const holder = await getLeader(this.#calls, `${this.#prefix}${shard}`);
     const owner = leaderOrNull(holder);
@@ -63,8 +64,8 @@ export class Shards {
    * Yields the array of owners, indexed by shard, and then a new array when owners change. Unassigned shards are null. The
    * iterator reconnects after outages. It throws a RefusedError (`MISMATCH`) if the workers use a different shard count.
    */
-  async *observe(options?: WatchOptions): AsyncGenerator<(Leader | null)[], void, undefined> {
-    const signal = check.signal(check.options(options).signal);
+  async *observe(options?: WatchOptions, ...extra: []): AsyncGenerator<(Leader | null)[], void, undefined> {
+    const signal = signalOf(options, extra);
     const loop = new Loop(this.#calls, this.#what, signal);
     let last: Shard[] | undefined;
     for (;;) {

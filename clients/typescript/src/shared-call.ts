@@ -4,8 +4,8 @@ import type { AsyncResource } from "node:async_hooks";
 import { parseObject } from "./answers.js";
 import { type Call, type Calls, Timeout } from "./calls.js";
 import { Cancellation, onAbort } from "./cancellation.js";
-import { DeadlockError, FlightError, isRefusal, messageOf, RefusedError, UnavailableError } from "./errors.js";
-import { base64Of, MAX_VALUE_BYTES, stringify, textOf, warnIfRounded } from "./json.js";
+import { ClusterReplaced, DeadlockError, FlightError, isRefusal, messageOf, RefusedError, UnavailableError } from "./errors.js";
+import { base64Of, decode, MAX_VALUE_BYTES, stringify } from "./json.js";
 import { reportFailure, Throttle } from "./loops.js";
 import { type Begun, type OnceRun, Run, runOrResult } from "./once.js";
 import type { Session } from "./session.js";
@@ -107,7 +107,9 @@ export class SharedCall {
       try {
         // The callback can outlast its caller, so it does not run under the caller's holds.
         const run = (): Promise<Outcome> => begun.run(() => execute(begun, caller, () => this.#late.clear()), undefined, true);
-        return await caller.context.runInAsyncScope(() => this.calls.scopes.exit(run));
+        const outcome = await caller.context.runInAsyncScope(() => this.calls.scopes.exit(run));
+        if ("error" in outcome && this.#callers.size === 0) reportFailure(this.what, outcome.error);
+        return outcome;
       } catch (error) {
         if (!begun.lost) throw error;
       }
@@ -133,7 +135,7 @@ export class SharedCall {
         return await calls.acquire(call, runOrResult);
       } catch (error) {
         if (error instanceof Timeout) continue; // the request of #admitCallers has arrived first
-        if (!(error instanceof UnavailableError)) throw error;
+        if (!(error instanceof UnavailableError) || error instanceof ClusterReplaced) throw error;
         if (reports.allow()) reportFailure(what, error);
       } finally {
         this.#request = undefined;
@@ -203,9 +205,8 @@ async function execute(run: Run, { callback, keep = SHORTEST_KEEP }: Caller, bef
 }
 
 function decodeResult(what: string, { end, result = "" }: Begun): unknown {
-  const { value, error } = (end === "ONCE_END_PANICKED" ? undefined : parseObject(textOf(result))) ?? {};
+  const { value, error } = (end === "ONCE_END_PANICKED" ? undefined : parseObject(Buffer.from(result, "base64").toString())) ?? {};
   if (typeof error === "string") throw new FlightError(`${what} failed in another client: ${error}`, error);
-  if (value !== undefined) warnIfRounded(what, textOf(result));
-  if (error === undefined && value !== undefined) return value;
+  if (error === undefined && value !== undefined) return (decode(`${what}: the value`, result, "change the function that returns it") as { value: unknown }).value;
   throw new RefusedError(`${what}: the name is already in use by a Once object; use another name or delete the object`, "MISMATCH");
 }

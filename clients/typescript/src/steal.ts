@@ -45,18 +45,10 @@ async function revokeHolders(calls: Calls, name: string, own: () => string | und
     if (!lock?.waiters.some((waiter) => waiter.session_id === own())) continue;
     for (const { session_id, seq, revoked, delayed } of lock.holders) {
       if (revoked || delayed) continue;
-      try {
-        // The request names the hold, because its session may have gone on to another lock by now.
-        await calls.ask("holds:revoke", { kind: "KIND_LOCK", name, session_id, seq }, signal).catch((error: unknown) => {
-          // A program of release 0.2.0 needs only the right to revoke sessions, and no finished upgrade of the cluster.
-          if (!isRefusal(error, "FORBIDDEN", "UNFIT")) throw error;
-          return calls.ask("sessions:revoke", { session_id }, signal).catch((second: unknown) => {
-            throw isRefusal(second, "FORBIDDEN") ? error : second;
-          });
-        });
-      } catch (error) {
+      // The request names the hold, because its session may have gone on to another lock by now.
+      await calls.ask("holds:revoke", { kind: "KIND_LOCK", name, session_id, seq }, signal).catch((error: unknown) => {
         if (!isRefusal(error, "UNKNOWN_OUTCOME")) throw error;
-      }
+      });
     }
   }
 }

@@ -7,7 +7,7 @@ import { clearTimeout, type Instant, monotonic, now, setTimeout } from "./clock.
 import type { HttpResult, Lines } from "./connection.js";
 import { MAX_SHORT_REQUESTS, waitingRequests } from "./descriptors.js";
 import { sameCluster, statusOf, survey } from "./discovery.js";
-import { isRefusal, type RefusedError, UnavailableError, WrongCluster } from "./errors.js";
+import { ClusterReplaced, isRefusal, type RefusedError, UnavailableError, WrongCluster } from "./errors.js";
 import type { publish } from "./events.js";
 import { Connections, header, MAX_TIMEOUT, MIN_TIMEOUT } from "./http.js";
 import { followLeaders } from "./leader.js";
@@ -93,6 +93,8 @@ export class Transport {
   #everAnswered = false;
   #draining: NodeJS.Timeout | undefined;
   #search: Promise<void> | undefined;
+  /** Since when all nodes have been ready in another cluster, on the monotonic clock. */
+  #foreignSince: number | undefined;
   /** Set once no survey is needed (rule K28). */
   #discovered: boolean;
   #survey: Promise<void> | undefined;
@@ -159,10 +161,7 @@ export class Transport {
       this.leave(attempt, attempt);
       outage += Math.min(Math.max(monotonic() - attempt.began.monotonic - wait, 0), timeout);
       const rounds = ++failures / this.nodes.length;
-      if (Number.isInteger(rounds) && this.#mayBeRestored()) {
-        this.#search ??= this.#followSuccessor(outage).finally(() => (this.#search = undefined));
-        await abortable(this.#search, signal);
-      }
+      if (Number.isInteger(rounds)) await this.#checkCluster(outage, signal);
       if (cluster !== undefined && cluster !== this.cluster) {
         failures = outage = 0;
         continue;
@@ -194,7 +193,7 @@ export class Transport {
       if (outcome.keyPending) this.#everAnswered = true;
     } else {
       this.#everAnswered = true;
-      node.fault = undefined;
+      node.fault = this.#foreignSince = undefined;
     }
     const { address } = result;
     if (outcome.kind !== "answer") return { ...outcome, node, address, began };
@@ -237,7 +236,7 @@ export class Transport {
   /** Returns an error that names each node and its last fault. */
   unavailable(why: string): UnavailableError {
     const nodes = this.nodes.map(({ endpoint, fault }) => `${endpoint.address}: ${fault?.reason ?? "no error recorded"}`);
-    const advice = this.#mayBeRestored()
+    const advice = this.#mayBeRestored() && this.settings.cluster === undefined
       ? "if the cluster was replaced, create a new Client or restart the program"
       : "check the endpoints and that a majority of nodes are running";
     const message = `${why} (${nodes.join("; ")}); ${advice}`;
@@ -352,25 +351,40 @@ export class Transport {
   }
 
   #mayBeRestored(): boolean {
-    const ownIsGone = this.nodes.every(({ fault }) => fault && fault.cluster !== "own");
-    return ownIsGone && this.settings.cluster === undefined && this.nodes.some(({ fault }) => fault?.cluster === "other");
+    return this.nodes.every(({ fault }) => fault) && this.nodes.some(({ fault }) => fault?.cluster === "other");
   }
 
-  /** Asks the nodes of other clusters, and continues in the one cluster that takes the place of this client's. */
+  /** Runs after all nodes have failed. It follows a restored cluster, or throws once the client's cluster has been replaced. */
+  async #checkCluster(outage: number, signal: Signal | undefined): Promise<void> {
+    if (this.#mayBeRestored()) await abortable((this.#search ??= this.#followSuccessor(outage).finally(() => (this.#search = undefined))), signal);
+    else this.#foreignSince = undefined;
+    const { outageLimit } = this.settings;
+    if (this.#foreignSince !== undefined && monotonic() - this.#foreignSince >= outageLimit) {
+      throw new ClusterReplaced(this.unavailable(`all endpoints have belonged to another cluster for ${outageLimit} ms`).message);
+    }
+  }
+
+  /** Asks the nodes that have responded, and continues in the one cluster that takes the place of this client's. */
   async #followSuccessor(outage: number): Promise<void> {
     const [own = ""] = this.cluster?.split("/") ?? [];
-    const others = this.nodes.filter(({ fault }) => fault?.cluster === "other");
-    const answers = (await Promise.all(others.map((node) => statusOf(node, this.connections, MIN_TIMEOUT)))).filter((answer) => answer !== undefined);
-    if (!this.#mayBeRestored() || answers.some(({ cluster }) => cluster === this.cluster)) return;
+    const asked = this.nodes.filter(({ fault }) => fault?.cluster);
+    const answers = (await Promise.all(asked.map((node) => statusOf(node, this.connections, MIN_TIMEOUT)))).filter((answer) => answer !== undefined);
+    // An empty node fails requests just as a node of the client's cluster does without a leader. Only its status tells them apart.
+    const mayBeOwn = (node: Node): boolean => node.fault?.cluster === "own" && !answers.some((status) => status.node === node && !status.cluster);
+    const gone = this.#mayBeRestored() && !this.nodes.some(mayBeOwn) && !answers.some(({ cluster }) => cluster === this.cluster);
+    const foreign = gone && answers.filter(({ ready }) => ready).length === this.nodes.length;
+    this.#foreignSince = foreign ? (this.#foreignSince ?? monotonic()) : undefined;
+    if (!gone || this.settings.cluster !== undefined) return;
     const restored = answers.filter((status) => status.cluster_id === own || status.restored_from?.includes(own));
-    const replaced = this.settings.followsAnyCluster && answers.length === this.nodes.length && outage >= REPLACED_AFTER;
+    const replaced = this.settings.followsAnyCluster && foreign && outage >= REPLACED_AFTER;
     const [next, ...further] = restored.length === 0 && replaced ? answers : restored;
     if (!next || further.some(({ cluster }) => cluster !== next.cluster)) return;
     this.cluster = next.cluster;
     this.current = next.node;
-    for (const node of others) node.fault = undefined;
+    this.#foreignSince = undefined;
+    for (const node of asked) node.fault = undefined;
     this.onClusterChange();
     if (restored.length > 0) this.report("restored", { node: next.node.endpoint.address, cluster: next.cluster });
-    else process.emitWarning(`coordd: the cluster ${own} was replaced by ${next.cluster}, whose fencing tokens may be lower`);
+    else process.emitWarning(`the cluster ${own} was replaced by ${next.cluster}, whose fencing tokens may be lower`, "CoorddWarning");
   }
 }

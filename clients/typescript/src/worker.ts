@@ -6,7 +6,7 @@ import { clearTimeout, setTimeout } from "./clock.js";
 import type { Delivery } from "./delivery.js";
 import { ClientClosedError, CoorddError, isRefusal, messageOf, QueueClosedError } from "./errors.js";
 import { Undecodable } from "./json.js";
-import { jobResult, Loop, reportFailure, runWithGrace, Throttle } from "./loops.js";
+import { Loop, reportFailure, runWithGrace, Throttle } from "./loops.js";
 import { Pacer } from "./pacer.js";
 import { ignore, Waiters } from "./waiting.js";
 
@@ -29,7 +29,6 @@ export interface Work<T> {
 export class Worker<T> {
   readonly #pacer: Pacer;
   readonly #backoffReports = new Throttle();
-  readonly #abortWarnings = new Throttle();
   readonly #jobs = new Set<Promise<void>>();
   /** Wakes the loop that takes elements. */
   readonly #wakeup = new Waiters<undefined>();
@@ -125,24 +124,18 @@ export class Worker<T> {
     reportFailure(what, new CoorddError(message));
   }
 
-  /** The worker cannot tell whether a job that returns after its grace period has finished or has given up. */
-  #warnIfAborted(job: Delivery<T>): void {
-    if (!this.#stop.aborted || job.released || job.lost || !job.signal.aborted || !this.#abortWarnings.allow()) return;
-    const advice = "to requeue an unfinished job, call job.signal.throwIfAborted()";
-    process.emitWarning(`${this.work.what}: acknowledging a job that returned after its signal was aborted; ${advice}`, "CoorddWarning");
-  }
-
   /** Runs one job, and ends its delivery. It never rejects. */
   async #process(job: Delivery<T>): Promise<void> {
     const { what, grace, callback } = this.work;
     try {
-      jobResult(await runWithGrace(job, this.#stop, grace, callback));
+      await runWithGrace(job, this.#stop, grace, callback);
+      if (job.interrupted) throw job.signal.reason; // it may have returned before its work was done
       if (job.failed) this.#failed(job.attempt);
       else this.#pacer.succeeded();
-      this.#warnIfAborted(job);
-      if (!job.released) await job.ack().catch((error: unknown) => reportFailure(what, error));
+      if (!job.released && !job.failed) await job.ack().catch((error: unknown) => reportFailure(what, error));
     } catch (error) {
       if (this.#stop.aborted || this.calls.stopping) {
+        if (!job.interrupted) reportFailure(what, error);
         await job.requeue().catch(ignore); // the stop may be the cause, also through a signal to a child process
       } else {
         const open = !job.released && !job.lost;

@@ -21,7 +21,6 @@ describe("calls", { concurrency: 4, timeout: 240_000 }, () => {
     assert.deepEqual([held.length, pending.length], [1, 2]);
     await b.release();
     assert.deepEqual(await both, [["all/a", "all/b"], 2]);
-    assert.equal(await locks.request(["x", "y"], (lock) => lock.name), "x,y"); // as in a browser
   });
 
   test("a call takes several permits", async (t) => {
@@ -44,7 +43,6 @@ describe("calls", { concurrency: 4, timeout: 240_000 }, () => {
   test("a once stores only a success, and gives it to all", async (t) => {
     const once = connect(t).once("value");
     await assert.rejects(once.run(() => assert.fail("broken")), /broken/);
-    await assert.rejects(once.run(() => 1n), /bigint/);
     let others;
     const first = await once.run(async () => {
       await assert.rejects(once.run({ timeout: 0 }, unreachable), domException("TimeoutError"));

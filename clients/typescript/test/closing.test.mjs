@@ -6,7 +6,7 @@ import { describe, test } from "node:test";
 import { HoldLostError } from "coordd";
 import { aborted, domException, events, shortTTL, startNode, unreachable, until } from "./cluster.mjs";
 
-const { connect, revoke, run, startProxy } = await startNode();
+const { connect, describe: describeObject, revoke, run, startProxy } = await startNode();
 
 /** Runs the work under a plain hold. */
 async function under(acquired, work) {
@@ -38,7 +38,7 @@ describe("running work", { concurrency: true, timeout: 120_000 }, () => {
       test(`keeps its hold beyond the TTL after a ${end}: ${kind}`, async (t) => {
         const [client, other, name] = [connect(t, { ttl: shortTTL }), connect(t), `${end}/${kind}`];
         const { hold, finish, result } = await begin(way, client, name);
-        await client[end]({ grace: 0 });
+        await (end === "close" ? client.close() : client.shutdown({ grace: 0 }));
         assert(hold.signal.reason instanceof HoldLostError);
         await assert.rejects(way(other, name, { timeout: 1.2 * shortTTL }, unreachable), domException("TimeoutError"));
         finish();
@@ -124,7 +124,7 @@ describe("running work", { concurrency: true, timeout: 120_000 }, () => {
     await first.release();
     await locks.acquire("twice");
     await first.release();
-    assert.equal(await connect(t).locks.acquire("twice", { ifAvailable: true }), null);
+    assert.equal((await describeObject("lock", "twice")).holders.length, 1);
   });
 });
 

@@ -7,10 +7,10 @@ import { startNode, unreachable, until } from "./cluster.mjs";
 
 const { connect, api, startProxy } = await startNode();
 
-test("a steal without the right to revoke is refused, and leaves the queue", async (t) => {
+test("a steal without the right to revoke is refused, leaves the queue, and spares the holder", async (t) => {
   const error = { code: 7, status: "PERMISSION_DENIED", reason: "FORBIDDEN", message: "no rule allows admin" };
   const refuse = (answer) => answer.writeHead(403).end(JSON.stringify({ error }));
-  const endpoints = await startProxy(t, { "/v1/holds:revoke": refuse, "/v1/sessions:revoke": refuse });
+  const endpoints = await startProxy(t, { "/v1/holds:revoke": refuse });
   const hold = await connect(t).locks.acquire("forbidden");
   const { locks } = connect(t, { endpoints, ttl: 600_000 });
   await assert.rejects(locks.request("forbidden", { steal: true }, unreachable), { name: "RefusedError", reason: "FORBIDDEN" });

@@ -171,7 +171,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
       seen.resolve(() => node.api(request.url.slice("/v1/".length), body).then(revoked.resolve));
       void revoked.promise.then(() => answer.end("{}"));
     };
-    const endpoints = await startProxy(t, { "/v1/holds:revoke": holdBack, "/v1/sessions:revoke": holdBack });
+    const endpoints = await startProxy(t, { "/v1/holds:revoke": holdBack });
     const { locks } = connect(t);
     const hold = await locks.acquire("stolen");
     const theft = connect(t, { endpoints }).locks.acquire("stolen", { steal: true });
@@ -181,16 +181,6 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
     await Promise.all([deliver(), theft]);
     assert.equal((await node.describe("lock", "bystander")).holders[0].revoked, false);
   });
-
-  for (const [reason, status, code] of [["FORBIDDEN", 403, 7], ["UNFIT", 400, 9]]) {
-    test(`steals by revoking the session if the revocation of the hold is ${reason}`, async (t) => {
-      const refuse = (answer) => answer.writeHead(status).end(JSON.stringify({ error: { code, status: "", reason } }));
-      const { locks } = connect(t, { endpoints: await startProxy(t, { "/v1/holds:revoke": refuse }) });
-      const hold = await connect(t, { ttl: shortTTL }).locks.acquire(reason);
-      const released = aborted(hold.signal).then(() => hold.release());
-      await Promise.all([locks.acquire(reason, { steal: true }), assert.rejects(released, { revoked: true })]);
-    });
-  }
 
   test("that is the default one continues in a new cluster, and another says what to do", async (t) => {
     let target = endpoint;
@@ -209,7 +199,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
     target = other.endpoint;
     child.stdin.end("\n");
     await assert.rejects(client.locks.acquire("unrelated"), /create a new Client/);
-    assert.match(await line(), /was replaced/);
+    assert.match(`${await line()}\n${await line()}`, /^lock "replaced" was lost.*\nthe cluster .* was replaced/);
     assert.equal(await line(), "true");
   });
 

@@ -4,18 +4,18 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { describe, mock, test } from "node:test";
+import { describe, test } from "node:test";
 import { ClientClosedError, RefusedError, UnavailableError } from "coordd";
 import { Pacer } from "../dist/pacer.js";
 import { actionFor } from "../dist/policy.js";
 import { events, startNode, unreachable, until, vectors } from "./cluster.mjs";
 
 const { api, connect, endpoint, startProxy } = await startNode();
-const warnings = mock.method(process, "emitWarning", () => {}).mock;
 const errorLine = (reason) => `${JSON.stringify({ error: { code: 9, status: "", reason } })}\n`;
 const refuse = (answer, reason) => answer.writeHead(400).end(errorLine(reason));
 const park = (answer) => refuse(answer, "WAITING");
-const interrupt = (answer) => answer.end(`{"result":{"revision":"1"}}\n${errorLine("UNAUTHENTICATED")}`);
+const { cluster_id: cluster } = await api("status");
+const interrupt = (answer) => answer.setHeader("Coord-Cluster", cluster).end(`{"result":{"revision":"1"}}\n${errorLine("UNAUTHENTICATED")}`);
 
 async function drain(iterator) {
   while (!(await iterator.next()).done);
@@ -54,7 +54,6 @@ describe("the error policy", { concurrency: 4, timeout: 240_000 }, () => {
       const endpoints = await startProxy(t, { [`/v1/${path}`]: (answer) => (requests++ ? refuse(answer, reasons.shift()) : accept(answer)) });
       await assert.rejects(start(connect(t, { endpoints, outageLimit: 0 }), name), { reason: "UNFIT" });
       assert.equal(failures.filter(({ object }) => object.includes(name)).length, 1);
-      assert.equal(warnings.calls.filter((call) => call.arguments[0].includes(name)).length, 1);
     });
   }
 

@@ -175,9 +175,9 @@ const cases = {
   async "3.2 types"({ a, name }) {
     const wrong = [[], [name], [name, {}], [name, unreachable, {}], [name, 1, unreachable], [Symbol(), unreachable]];
     for (const options of [{ mode: "read" }, { mode: null }, { signal: {} }, { signal: null }]) wrong.push([name, options, unreachable]);
-    wrong.push([name, function* () {}]);
+    wrong.push([name, function* () {}], [undefined, unreachable], [[name], unreachable], [name, { other: 1 }, unreachable]);
     for (const args of wrong) await assert.rejects(a.locks.request(...args), TypeError);
-    for (const given of [[name], { toString: () => name }]) assert.equal(await a.locks.request(given, (lock) => lock.name), name);
+    assert.equal(await a.locks.request({ toString: () => name }, (lock) => lock.name), name);
     assert.equal(await a.locks.request(42, { steal: 0 }, (lock) => lock.name), "42");
     await a.locks.acquire(name);
     assert.equal(await a.locks.request(name, { ifAvailable: "yes" }, (lock) => lock), null);

@@ -40,7 +40,7 @@ const ways = {
   "Flight.do": (name, work) => client.flight(name.slice(0, -2)).do("0", work),
   "Queue.get": (name, work) => plain(client.queue(name).get(), work),
   "Queue.process": (name, work) => client.queue(name).process(work),
-  "Queue.work": (name, work) => client.queue(name).work({ signal: stop.signal, grace: 0 }, (job) => work(job).then(() => job.signal.throwIfAborted())),
+  "Queue.work": (name, work) => client.queue(name).work({ signal: stop.signal, grace: 0 }, work),
   async "Queue.deliveries"(name, work) {
     for await (const job of client.queue(name)) return await work(job);
   },
