@@ -51,8 +51,7 @@ func (c *commitLatency) scale(timeout time.Duration) time.Duration {
 
 // newTryTimer returns the timer that limits a Try method.
 func (s *session) newTryTimer() *time.Timer {
-	s.conn.detectFreeze() // after a suspend, the next periodic check might come too late
-	return time.NewTimer(s.conn.latency.scale(tryTimeout))
+	return time.NewTimer(s.conn.pool.thawDelay() + s.conn.latency.scale(tryTimeout))
 }
 
 // tryTimeoutError returns the error for a Try method that has timed out. It describes the outage, if

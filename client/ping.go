@@ -58,7 +58,7 @@ func (c *Client) Ping(ctx context.Context) error {
 // a quorum. If the call fails, the route might have been stale, so ping retries once. It also retries whenever a
 // route change interrupts the call, because an election can change the route several times.
 func (c *conn) ping(ctx context.Context) error {
-	c.detectFreeze()
+	c.pool.detectFreeze(true)
 	c.pool.refresh()
 	for retried := false; ; {
 		via, err := c.pool.awaitRoute(ctx)

@@ -49,6 +49,11 @@ type pool struct {
 	findings  loggedLines            // warnings already logged about the cluster
 	header    atomic.Pointer[string] // the text of own.Cluster, which links send with their calls
 
+	clock       *clock
+	lastAwake   atomic.Int64 // a clock reading; see detectFreeze
+	wasFrozen   atomic.Bool  // the links have not been checked since the last freeze
+	recoveredBy atomic.Int64 // a clock reading; see thawDelay
+
 	running context.Context //nolint:containedctx // cancelled, with mu held, when the pool closes
 	stop    context.CancelFunc
 	wg      sync.WaitGroup // all goroutines of the pool
@@ -74,7 +79,7 @@ type pool struct {
 }
 
 func newPool(n network, endpoints []string) *pool {
-	p := &pool{network: n, endpoints: endpoints, search: newSearch(), found: make(chan struct{}), outageSince: time.Now()}
+	p := &pool{network: n, endpoints: endpoints, clock: newClock(), search: newSearch(), found: make(chan struct{}), outageSince: time.Now()}
 	p.running, p.stop = context.WithCancel(context.Background())
 	p.own.pinned, p.maxPatience = n.cluster.ID != "", maxPatience
 	p.setCluster(n.cluster)

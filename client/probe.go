@@ -81,15 +81,6 @@ func (l *link) waitingSince() time.Time {
 
 func (l *link) isOverdue() bool { return l.overdue.After(l.activity.last()) }
 
-// thaw probes all nodes after the process was frozen.
-func (p *pool) thaw() {
-	p.update(func() {
-		for _, t := range p.targets {
-			t.due, t.link.doubtful = true, true
-		}
-	})
-}
-
 // checkNetwork checks for a network failure. It is called when a call on l that needs no commit becomes overdue,
 // and again when that call times out. It does nothing unless l is silent. On the first occasion, it probes all
 // nodes. On the second, it tries new connections if no node has responded.

@@ -170,6 +170,7 @@ func (p *pool) partialResult() (err error) {
 // anyNode calls f on each node in turn, until a call succeeds or fails with a permanent error. If no
 // connected node can serve, it lets the pool reconnect and tries once more.
 func (p *pool) anyNode(ctx context.Context, f func(context.Context, *link) error) error {
+	p.detectFreeze(true)
 	var searchErr error
 	for retried := false; ; retried = true {
 		e, found := &unreachableError{}, p.nextRoute()

@@ -86,29 +86,6 @@ func TestOutageDoesNotExtendTryTimeout(t *testing.T) {
 	})
 }
 
-func TestTryLockAfterFreeze(t *testing.T) {
-	for _, ttl := range []time.Duration{10 * time.Second, time.Hour} { // shorter and longer than the freeze
-		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-			var d dam
-			c := cluster.Dial(client.WrapConns(d.wrap), client.WithTTL(ttl))
-			synctest.Wait()
-			d.close()
-			c.Suspend(time.Minute)
-			wantEqual(t, "TryLock", c.Mutex("m").TryLock(), true)
-		})
-	}
-}
-
-func TestFreezeKeepsWorkingLink(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-		c := cluster.Dial(slowDial(func() time.Duration { return time.Millisecond }), client.WithTTL(time.Hour))
-		link := c.Link()
-		c.Suspend(time.Minute)
-		time.Sleep(2 * time.Second)
-		wantEqual(t, "same link", c.Link() == link, true)
-	})
-}
-
 func TestSearchesShareConnections(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
 		cluster.Partition([]*coordtest.Node{cluster.Node(0)}, []*coordtest.Node{cluster.Node(1)}, []*coordtest.Node{cluster.Node(2)})

@@ -10,10 +10,6 @@ import (
 const (
 	maxClockInterval = time.Second           // maximum delay in detecting a clock jump
 	minClockJump     = 10 * time.Millisecond // smaller than any lease safety margin
-
-	// minFreeze is the shortest gap between two calls of detectFreeze that counts as a freeze. A shorter gap is more
-	// likely caused by a lack of CPU time.
-	minFreeze = 15 * time.Second
 )
 
 // watchClock makes every session recheck its lease when the machine resumes from suspend. Timers alone
@@ -33,7 +29,7 @@ func (c *conn) watchClock(ctx context.Context) {
 			c.mu.Unlock()
 		case <-t.C:
 		}
-		c.detectFreeze()
+		c.pool.detectFreeze(false)
 		suspended := c.clock.suspended()
 		if suspended-seen < minClockJump {
 			continue
@@ -44,14 +40,6 @@ func (c *conn) watchClock(ctx context.Context) {
 			notify(s.mayBeDue)
 		}
 		c.mu.Unlock()
-	}
-}
-
-// detectFreeze tells the pool if the process has just resumed after being frozen.
-func (c *conn) detectFreeze() {
-	now := c.clock.now()
-	if now-time.Duration(c.lastAwake.Swap(int64(now))) >= minFreeze {
-		c.pool.thaw()
 	}
 }
 
