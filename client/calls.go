@@ -254,6 +254,9 @@ func resultOf(op string, e clientsession.Event) (*coordv1.Outcome, error) {
 	case clientsession.Done:
 		return out, nil
 	case clientsession.Refused:
+		if err, local := e.Body.(error); local {
+			return nil, opError(op, err)
+		}
 		return nil, opError(op, outcomeError(out))
 	case clientsession.Ended: // only Close cancels a call while its caller is still waiting
 		return nil, opError(op, ErrClientClosed)

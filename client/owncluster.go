@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/retry"
 )
 
 // This file makes sure that a client talks to one cluster only (rule B9, see package endpoint).
@@ -29,6 +31,7 @@ type ownCluster struct {
 	candidate           time.Time        // when a node was first able to serve
 	comparing, compared bool             // see compareEndpoints
 	successor           endpoint.Cluster // see followRestore
+	replaced            time.Time        // see checkReplaced
 }
 
 // A clusterError reports that the endpoints belong to the wrong cluster. It is a configuration error,
@@ -112,6 +115,27 @@ func (p *pool) followRestore() (restored bool, err error) {
 		p.probeAll()
 	}
 	return next.ID != "", err
+}
+
+// checkReplaced returns an error if all endpoints have belonged to another cluster for the outage limit, and no node of
+// the client's own cluster responds. Only responses prove that time has passed, because the process might have been frozen.
+func (p *pool) checkReplaced() error {
+	var nodes []endpoint.NodeStatus
+	confirmed := p.now
+	for _, t := range p.targets[:len(p.endpoints)] {
+		node := endpoint.NodeStatus{Endpoint: t.addr, Status: t.link.status}
+		if !p.responds(t) || !node.Replaces(p.own.Cluster, p.own.pinned) || slices.ContainsFunc(p.targets, p.provesOwnAlive) {
+			p.own.replaced = time.Time{}
+			return nil
+		}
+		if nodes = append(nodes, node); t.link.checked.Before(confirmed) {
+			confirmed = t.link.checked
+		}
+	}
+	if p.own.replaced = cmp.Or(p.own.replaced, p.now); confirmed.Sub(p.own.replaced) < retry.OutageLimit {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", retry.ErrClusterReplaced, endpoint.ReplacedError(p.own.Cluster, nodes))
 }
 
 // compareEndpoints reports whether the endpoints of a new client are known to belong to one cluster. If that is not

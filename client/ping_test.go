@@ -95,7 +95,9 @@ func TestLazyConnectReportsMisconfiguration(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var log logBook
 			c := (&scripted{attach: func() error { return quota }}).dial(t, client.WithLazyConnect(), client.WithCluster(cluster), log.option())
-			wantErr(t, errOf(c.Mutex("m").LockContext(within(t, 65*time.Second))), want)
+			ctx := within(t, 65*time.Second)
+			wantErr(t, errOf(c.Mutex("m").LockContext(ctx)), want)
+			<-ctx.Done()
 			wantErr(t, c.Ping(t.Context()), want)
 			wantEqual(t, "warnings", len(log.find("retrying after an error")), 2)
 		})

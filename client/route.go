@@ -173,7 +173,7 @@ func (p *pool) openRoute(t *target) {
 	r := &route{link: t.link, target: t, leads: p.leads(t), term: p.leader.term, created: p.now, spread: p.spread}
 	r.ctx, r.end = context.WithCancel(p.running)
 	r.unused, r.use = context.WithCancel(r.ctx)
-	p.route, p.healthySince, p.own.successor = r, p.now, endpoint.Cluster{}
+	p.route, p.healthySince, p.own.successor, p.own.replaced = r, p.now, endpoint.Cluster{}, time.Time{}
 	p.setCluster(endpoint.ClusterOf(t.link.status).Or(p.own.Cluster)) // the node might not know its cluster ID yet
 	p.conclude(r, nil)
 	close(p.found)

@@ -124,7 +124,7 @@ func (p *pool) failSearch() {
 			unverifiable = fmt.Errorf("%s: %w", t.addr, r)
 		}
 	}
-	p.conclude(nil, cmp.Or(err, unverifiable, error(unreachable)))
+	p.conclude(nil, cmp.Or(p.checkReplaced(), err, unverifiable, error(unreachable)))
 }
 
 // unreachable returns what is known about each endpoint so far.

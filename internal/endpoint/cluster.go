@@ -130,6 +130,18 @@ func MismatchError(want Cluster, nodes []NodeStatus) error {
 	return operror.New("", text, "check the endpoints and the ID in COORD_CLUSTER")
 }
 
+// Replaces reports whether the node is ready, and belongs to a cluster that a client of own will never use. A client
+// that has pinned its cluster does not even use one that was restored from it.
+func (n NodeStatus) Replaces(own Cluster, pinned bool) bool {
+	return n.Status.GetReady() && !own.Matches(ClusterOf(n.Status)) && (pinned || !RestoredFrom(n.Status, own))
+}
+
+// ReplacedError returns the error to report when a running client gives up on the cluster own.
+func ReplacedError(own Cluster, nodes []NodeStatus) error {
+	return operror.New("", fmt.Sprintf("no endpoint belongs to cluster %s: %s", own, listClusters(groupByCluster(nodes))),
+		"check the endpoints; to use the new cluster, restart this program, and update COORD_CLUSTER if it is set")
+}
+
 // Successor returns the cluster that was restored from a backup of old, or the zero Cluster if
 // there is none. If there are several, it returns an error.
 //

@@ -26,6 +26,8 @@
 //     cluster's backup. If there is exactly one replacement, the client switches to it. If there are
 //     several, the client waits. Pinning the cluster with COORD_CLUSTER or WithCluster disables
 //     switching.
+//   - If all endpoints belong to a ready cluster that the client cannot switch to, and 30 s have passed,
+//     the client's calls fail. It keeps looking for its own cluster.
 //   - The client sends its cluster ID in the coord-cluster metadata of every call except Status. A
 //     node in a different cluster rejects the call with WRONG_CLUSTER. This check is needed because a
 //     load balancer might route a new connection to a different node.

@@ -2,6 +2,8 @@ package retry
 
 import (
 	"errors"
+	"fmt"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -21,6 +23,12 @@ var (
 	ErrForbidden    = errors.New("forbidden")
 	ErrWrongCluster = errors.New("wrong cluster")
 )
+
+// OutageLimit is how long all endpoints must belong to a ready, unrelated cluster before a client gives up.
+const OutageLimit = 30 * time.Second
+
+// ErrClusterReplaced is the form of [ErrWrongCluster] that a client reports after [OutageLimit].
+var ErrClusterReplaced = fmt.Errorf("%w for %v", ErrWrongCluster, OutageLimit)
 
 // An Action is what a long-running call does after an error.
 type Action string
@@ -42,6 +50,7 @@ var policy = []struct {
 	startup, established Action
 }{
 	{ErrClientClosed, Stop, Stop},
+	{ErrClusterReplaced, Stop, Stop},
 	{ErrForbidden, Stop, Reload},
 	{ErrWrongCluster, Stop, Retry},
 	{ErrNotFound, Stop, Retry},

@@ -62,6 +62,12 @@ func TestPolicyVectors(t *testing.T) {
 	}
 }
 
+func TestReplacedClusterStopsAnEstablishedCall(t *testing.T) {
+	if got := Decide(ErrClusterReplaced, true); got != Stop || !errors.Is(ErrClusterReplaced, ErrWrongCluster) {
+		t.Errorf("got %s for %v, want stop for a wrong cluster", got, ErrClusterReplaced)
+	}
+}
+
 func TestParkingEstablishesACall(t *testing.T) {
 	var c Call
 	if c.Survives(ErrForbidden) {
