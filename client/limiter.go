@@ -65,9 +65,9 @@ type Limiter struct {
 // Limiter returns a handle to the named limiter, with rate r and burst size b.
 //
 // The first request for tokens stores r and b in the cluster. After that, calls on a handle with
-// different settings fail with [ErrMismatch]. Methods that cannot return an error log a warning and
-// use the stored settings instead. The cluster stops checking for mismatches once [Limiter.SetLimit]
-// or [Limiter.SetBurst] has been called.
+// different settings fail with [ErrMismatch]. Methods that cannot return an error apply the lower
+// rate and the lower burst size instead. After [Limiter.SetLimit] or [Limiter.SetBurst], the stored
+// settings apply to all handles.
 //
 // If a limiter's bucket stays full for a minute, the cluster removes the limiter. This does not apply
 // to limiters configured with SetLimit or SetBurst.
@@ -92,7 +92,7 @@ func (l *Limiter) Allow() bool { return l.AllowN(1) }
 // leader election. The tokens might still have been consumed. Use [Limiter.AllowContext] to distinguish
 // a timeout from an empty bucket.
 func (l *Limiter) AllowN(n int) bool {
-	err := l.followBucket(func(l *Limiter) error { return l.AllowContext(context.Background(), n) })
+	err := l.takeStricter(n, func(l *Limiter) error { return l.AllowContext(context.Background(), n) })
 	return !errors.Is(err, ErrUnknown) && !isOutOfReach(err) && l.session.trySucceeded(err)
 }
 
@@ -207,7 +207,7 @@ func (l *Limiter) set(ctx context.Context, action string, body *coordv1.LimiterO
 	return err
 }
 
-// Limit reads the current rate from the cluster.
+// Limit reads from the cluster the rate that applies to Allow and Reserve.
 //
 // Limit, Burst and Tokens also work before the limiter exists in the cluster. In that case, they use
 // the settings passed to [Client.Limiter] and assume a full bucket. If no settings were passed, they
@@ -222,40 +222,27 @@ func (l *Limiter) Burst() int { return l.describe().Burst }
 // reservations and pending requests are subtracted from it.
 func (l *Limiter) Tokens() float64 { return l.describe().Tokens }
 
-func (l *Limiter) describe() *Description {
-	d := &coordv1.Description{Bucket: l.bucket, Tokens: float64(l.bucket.GetBurst())}
+func (l *Limiter) describe() (d *Description) {
 	if l.session == nil {
-		return descriptionFrom(d)
+		return &Description{}
 	}
-	l.session.mustCall(l.ref(), func(ctx context.Context) error {
-		stored, err := l.session.describe(ctx, "read "+l.ref().String(), KindLimiter, l.name)
-		if err == nil {
-			d = stored
-		} else if !errors.Is(err, ErrNotFound) {
-			return err
-		}
-		return nil
+	l.session.mustCall(l.ref(), func(ctx context.Context) (err error) {
+		d, err = l.readStricter(ctx)
+		return err
 	})
-	return descriptionFrom(d)
+	return d
+}
+
+// read returns the stored state, or a full bucket with l's settings if there is none.
+func (l *Limiter) read(ctx context.Context) (*Description, error) {
+	d, err := l.session.describe(ctx, "read "+l.ref().String(), KindLimiter, l.name)
+	if errors.Is(err, ErrNotFound) {
+		d, err = &coordv1.Description{Bucket: l.bucket, Tokens: float64(l.bucket.GetBurst())}, nil
+	}
+	return descriptionFrom(d), err
 }
 
 func (l *Limiter) ref() Ref { return Ref{Kind: KindLimiter, Name: l.name} }
-
-// followBucket calls f with l. If l's settings differ from those stored in the cluster, followBucket
-// retries with a handle that uses the stored settings.
-func (l *Limiter) followBucket(f func(*Limiter) error) error {
-	for {
-		err := f(l)
-		m, differs := errors.AsType[*MismatchError](err)
-		if !differs {
-			return err
-		}
-		l.session.warnOfOtherSettings(l.ref(), fmt.Sprintf("rate %v, burst %d", l.bucket.GetRate(), l.bucket.GetBurst()), m)
-		if err = f(&Limiter{session: l.session, name: l.name, cfg: l.cfg}); !errors.Is(err, ErrNotFound) { // start over if the limiter was just removed
-			return err
-		}
-	}
-}
 
 // change adds l's name and settings to the request body, sends the request, and waits for the result.
 func (l *Limiter) change(ctx context.Context, op string, body *coordv1.LimiterOp) (*coordv1.Outcome, error) {

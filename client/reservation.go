@@ -24,6 +24,8 @@ type Reservation struct {
 	id       []byte    // ID in the cluster; nil if there was no delay
 	at       time.Time // due time, measured from the response so that it is never early
 	canceled atomic.Bool
+
+	companion *Reservation // the same tokens of the limiter's companion, or nil; see stricter.go
 }
 
 // Reserve is equivalent to ReserveN(1).
@@ -41,14 +43,18 @@ func (l *Limiter) Reserve() *Reservation { return l.ReserveN(1) }
 // [Reservation.OK] to check for failure.
 func (l *Limiter) ReserveN(n int) (r *Reservation) {
 	l.session.mustCall(l.ref(), func(ctx context.Context) (err error) {
-		reserve := func(l *Limiter) (err error) {
-			r, err = l.ReserveContext(ctx, n)
+		reserve := func(l *Limiter) error {
+			next, err := l.ReserveContext(ctx, n)
+			if err == nil && r != nil && r.OK() { // the call must wait for both buckets
+				next.companion, next.at = r, later(next.at, r.at)
+			}
+			r = next
 			return err
 		}
-		err = l.followBucket(reserve)
+		err = l.takeStricter(n, reserve)
 		for errors.Is(err, ErrUnknown) && !errors.Is(err, ErrClientClosed) { // at worst, a retry wastes the first reservation
 			l.session.conn.pause(ctx, new(backOff), err)
-			err = l.followBucket(reserve)
+			err = l.takeStricter(n, reserve)
 		}
 		if isOutOfReach(err) {
 			return nil
@@ -105,8 +111,15 @@ func (r *Reservation) Cancel() {
 	if !r.OK() || r.Delay() == 0 || r.canceled.Swap(true) {
 		return
 	}
-	body := &coordv1.Op{Op: &coordv1.Op_LimiterOp{LimiterOp: &coordv1.LimiterOp{
-		Name: r.limiter.name, Verb: coordv1.LimiterVerb_LIMITER_VERB_CANCEL, Reservation: r.id,
-	}}}
-	r.limiter.session.startCall(context.Background(), clientsession.ClassChange, body, &call{}) //nolint:errcheck // a closed client leaves the tokens spent
+	r.limiter.refund(&coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_CANCEL, Reservation: r.id})
+	if r.companion != nil {
+		r.companion.Cancel()
+	}
+}
+
+// refund sends an operation that returns tokens, without waiting for the response.
+func (l *Limiter) refund(body *coordv1.LimiterOp) {
+	body.Name, body.Bucket = l.name, l.bucket
+	op := &coordv1.Op{Op: &coordv1.Op_LimiterOp{LimiterOp: body}}
+	l.session.startCall(context.Background(), clientsession.ClassChange, op, &call{}) //nolint:errcheck // a closed client leaves the tokens spent
 }

@@ -45,7 +45,7 @@ func workerBugs() []bug {
 func serviceBugs() []bug {
 	return []bug{
 		{"service-new-rate", "Allow panics when a release changes the rate", "client TestMethodsWithoutAnErrorFollowStoredSettings", []edit{{
-			"client/limiter.go", "		if !differs {\n			return err\n		}\n		l.session", "		if !differs || m != nil {\n			return err\n		}\n		l.session",
+			"client/stricter.go", "		if !differs {\n			return err\n		}\n		l.session", "		if !differs || m != nil {\n			return err\n		}\n		l.session",
 		}}},
 		{"service-priority", "the priority of a lock is not sent", "client TestPriorityOfLocksAndSemaphores", []edit{{
 			"client/acquire.go", ", Priority: int32(cfg.priority)", "",

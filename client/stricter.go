@@ -1,0 +1,125 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+)
+
+// This file handles a handle whose settings differ from the stored ones, in methods that cannot report the mismatch.
+//
+// Such a method must obey both settings. It therefore acquires from two objects: the stored one, and a companion that
+// is named after the handle's settings, such as "db@limit=2". All processes with those settings share the companion,
+// and the cluster removes it once it is idle. The companion comes first, so that a denied call takes nothing away from
+// the processes that use the stored settings.
+//
+// Overwriting the stored settings would be simpler. However, the old release's calls would then fail or slow down, and
+// the change would outlast a rollback.
+
+// companionIdleTimeout matches the time for which the cluster keeps an idle limiter.
+const companionIdleTimeout = time.Minute
+
+// warnOfMismatch tells the user why a higher setting has no effect, and why a companion exists.
+func (s *session) warnOfMismatch(ref Ref, own string, difference *MismatchError) {
+	s.warnOnce("object settings differ from those stored in the cluster; applying the stricter settings",
+		"object", ref.String(), "program", own, "difference", difference.Error())
+}
+
+// lacksCompanion reports whether err means that this client can never use the companion, because of its name or the
+// client's permissions. The stored settings then apply, since denying every call would cause an outage.
+func (s *session) lacksCompanion(companion Ref, err error) bool {
+	if checkName(companion.Name) == nil && !errors.Is(err, ErrForbidden) {
+		return false
+	}
+	s.warnOnce("cannot apply the program's settings; change the stored settings with Resize or SetLimit", "err", err)
+	return true
+}
+
+// tryStricter implements TryAcquire. The result has no hold if the permits are not available.
+func (s *Semaphore) tryStricter(n int64) permits {
+	from := callOrigin()
+	try := func(name string, limit int64, cfg handleConfig) (*hold, error) {
+		r := (&Semaphore{name: name, limit: limit, cfg: cfg}).request(n)
+		if r.invalid != nil {
+			return nil, opError(r.ref, r.invalid)
+		}
+		return s.session.waitForHold(context.Background(), r, from, true)
+	}
+	p := permits{n: n}
+	h, err := try(s.name, s.limit, s.cfg)
+	for m, differs := errors.AsType[*MismatchError](err); differs; m, differs = errors.AsType[*MismatchError](err) {
+		s.session.warnOfMismatch(s.ref(), fmt.Sprint("limit ", s.limit), m)
+		if n > s.limit {
+			return p
+		}
+		if s.limit < m.Limit && p.companion == nil {
+			ref, cfg := Ref{Kind: KindSemaphore, Name: fmt.Sprintf("%s@limit=%d", s.name, s.limit)}, s.cfg
+			cfg.idleTimeout = companionIdleTimeout
+			if h, err := try(ref.Name, s.limit, cfg); !s.session.lacksCompanion(ref, err) {
+				if p.companion = s.session.tryResult(h, err); p.companion == nil {
+					return p
+				}
+			}
+		}
+		h, err = try(s.name, m.Limit, s.cfg)
+	}
+	if errors.Is(err, errAboveLimit) && n <= s.limit { // only the stored limit is too low, so the program has no bug
+		err = ErrBusy
+	}
+	if p.companion != nil && (err != nil || h.Err() != nil) {
+		s.session.releaseUnused(p.companion)
+	}
+	p.hold = s.session.tryResult(h, err)
+	return p
+}
+
+func (l *Limiter) companion() *Limiter {
+	name := fmt.Sprintf("%s@rate=%v,burst=%d", l.name, l.bucket.GetRate(), l.bucket.GetBurst())
+	return &Limiter{session: l.session, name: name, bucket: l.bucket, cfg: l.cfg}
+}
+
+// takeStricter calls take, which takes n tokens, for l. After a mismatch, it calls take for the companion and then for
+// the stored limiter.
+func (l *Limiter) takeStricter(n int, take func(*Limiter) error) error {
+	for {
+		err := take(l)
+		m, differs := errors.AsType[*MismatchError](err)
+		if !differs {
+			return err
+		}
+		l.session.warnOfMismatch(l.ref(), fmt.Sprintf("rate %v, burst %d", l.bucket.GetRate(), l.bucket.GetBurst()), m)
+		companion := l.companion()
+		denied := take(companion)
+		if denied != nil && !l.session.lacksCompanion(companion.ref(), denied) {
+			return denied
+		}
+		if err = take(&Limiter{session: l.session, name: l.name, cfg: l.cfg}); err != nil && denied == nil {
+			companion.refund(&coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_ADJUST, Tokens: -int64(n)})
+		}
+		if !errors.Is(err, ErrNotFound) { // start over if the limiter was just removed
+			return err
+		}
+	}
+}
+
+// readStricter returns the rate, burst and tokens that apply to takeStricter.
+func (l *Limiter) readStricter(ctx context.Context) (*Description, error) {
+	d, err := l.read(ctx)
+	if err != nil || l.bucket == nil || d.Rate == Limit(l.bucket.GetRate()) && int64(d.Burst) == l.bucket.GetBurst() {
+		return d, err
+	}
+	// A description does not show whether SetLimit has been called, but taking no tokens does.
+	_, err = l.change(ctx, "read "+l.ref().String(), &coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_ADJUST})
+	if !errors.Is(err, ErrMismatch) {
+		return d, nil
+	}
+	own, err := l.companion().read(ctx)
+	if l.session.lacksCompanion(l.companion().ref(), err) {
+		return d, nil
+	}
+	d.Rate, d.Burst, d.Tokens = min(d.Rate, own.Rate), min(d.Burst, own.Burst), min(d.Tokens, own.Tokens)
+	return d, err
+}
