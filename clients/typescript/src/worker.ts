@@ -92,6 +92,7 @@ export class Worker<T> {
     } catch (error) {
       if (!(error instanceof Undecodable)) throw error;
       reportFailure(this.work.what, error);
+      this.#pacer.admit(); // lengthens the pause, as a job would
       this.#failed(1);
       return undefined;
     }

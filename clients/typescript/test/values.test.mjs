@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import pg from "pg";
 import { base64Of, decode, encode, stringify } from "../dist/json.js";
-import { startNode, unreachable, until, vectors } from "./cluster.mjs";
+import { events, startNode, unreachable, until, vectors } from "./cluster.mjs";
 
 const { api, connect } = await startNode();
 const read = (text) => decode("the value", base64Of(text), "delete it");
@@ -249,6 +249,18 @@ test("maps, onces and flights refuse a stored value that would change", { timeou
     await assert.rejects(client.flight("ids", { keep: 600_000 }).do("k", callback), rounds);
   }
   assert.throws(() => decode("the value", btoa('"\xff"'), "delete it"), /is not UTF-8/);
+});
+
+test("a worker reports a refused job, runs the others, and backs off", { timeout: 120_000 }, async (t) => {
+  const [queue, failures, stop, ran] = [connect(t).queue("mixed"), events(t, "failed"), new AbortController(), []];
+  await queue.sendAll([JSON.rawJSON("9007199254740993"), 1]);
+  const worker = queue.work({ signal: stop.signal, maxWorkerBackoff: 200 }, ({ value }) => ran.push(value));
+  await until(() => ran.length > 0 && failures.some(({ reason }) => reason.includes("jobs keep failing")));
+  stop.abort();
+  await worker;
+  assert.deepEqual(ran, [1]);
+  assert.match(failures[0].reason, /would round/);
+  await until(async () => (await queue.size()) === 1);
 });
 
 test("compareAndSet matches the negative zero of another language", async (t) => {
