@@ -42,15 +42,17 @@ The lock, sem, limit, elect, shards, once, recv --ack and waitgroup run subcomma
 the exit code of the command they run, or one of the following:
 
    75  not acquired            125  coordctl failed
-   79  the lock was lost       126  the command cannot be run
-  124  --max-run exceeded      127  the command was not found
+   76  outcome unknown         126  the command cannot be run
+   79  the lock was lost       127  the command was not found
+  124  --max-run exceeded
 
 Exit codes for all other subcommands:
 
-  0  success                   4  held by another client
-  1  failure                   5  rejected by the cluster
-  2  invalid usage             6  cluster unavailable
+  0  success                   5  rejected by the cluster
+  1  failure                   6  cluster unavailable
+  2  invalid usage            76  outcome unknown: the change may have taken effect
   3  not found               124  timed out
+  4  held by another client  125  nested in a coordctl that uses another cluster
 
 After Ctrl-C in a terminal, coordctl releases what it holds and then terminates with
 SIGINT, so that a calling script stops too. If the command that it runs handles the
@@ -69,14 +71,6 @@ signal, coordctl returns that command's exit code instead.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	a.RegisterFlags(root)
-	prepare := root.PersistentPreRunE
-	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
-		if err := prepare(cmd, args); err != nil {
-			return err
-		}
-		a.WarnOfOtherCluster(cmd)
-		return nil
-	}
 	root.Version = version
 	root.SetVersionTemplate("coordctl " + version + "   " + runtime.Version() + "   " + runtime.GOOS + "/" + runtime.GOARCH + "\n")
 	root.AddCommand(slices.Concat(run.Commands(a), data.Commands(a), inspect.Commands(a), admin.Commands(a), cleanup.Commands(a), bench.Commands(a))...)

@@ -104,7 +104,7 @@ func TestCluster(t *testing.T) {
 		Cmds: commands,
 		Setup: func(env *testscript.Env) error {
 			env.Setenv(envPatient, "yes")
-			env.Setenv("TZ", "UTC") // coordctl warns about other zones
+			env.Setenv("TZ", "UTC") // once --every needs --tz in other zones
 			env.Setenv("LONG", strings.Repeat("x", 257))
 			return setup(target)(env)
 		},

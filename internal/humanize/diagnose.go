@@ -89,7 +89,7 @@ func liveness(p *coordv1.Party) (Severity, string) {
 func waitReason(d *coordv1.Description) string {
 	switch kind := d.GetKind(); {
 	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_GROUP_CUT:
-		return "A session ended with unfinished tasks, so every wait fails. Use a new name for the next round."
+		return "A session ended with unfinished tasks, so every wait fails until the group is deleted."
 	case kind == coordv1.Kind_KIND_WAIT_GROUP && d.GetHeld() > 0:
 		return "Waiters block until the count reaches 0."
 	case kind == coordv1.Kind_KIND_CHAN && d.GetLimit() > 0 && d.GetHeld() >= d.GetLimit():

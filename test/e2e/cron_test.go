@@ -164,7 +164,7 @@ func TestTicksWithWrongClocks(t *testing.T) {
 	setTime := func(host string, d time.Duration) { h.setClock(host, time.Until(midnight.Add(d))) }
 
 	// once: all starts from just before midnight until the evening belong to the same day.
-	once := []string{"once", "--ttl", "2m", "--every", "day", "job/{tick}", "--", "sh", "-c", "echo {tick} >> once.log;" + tickJob}
+	once := []string{"once", "--ttl", "2m", "--every", "day", "--tz", "UTC", "job/{tick}", "--", "sh", "-c", "echo {tick} >> once.log;" + tickJob}
 	for _, d := range []time.Duration{-4 * time.Second, time.Second, 3 * time.Hour, 23*time.Hour + 50*time.Minute, 24 * time.Hour} {
 		setTime("a", d)
 		testenv.Must(t, h.start(ctx, "a", once...).Wait())

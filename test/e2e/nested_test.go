@@ -10,7 +10,7 @@ import (
 	"coordd.dev/test/daemons"
 )
 
-// A nested coordctl warns if its cluster differs from the outer one's, and still uses its own endpoints.
+// A nested coordctl refuses to use another cluster than the outer one, unless it has its own --endpoints.
 func TestNestedCommandInOtherCluster(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -24,27 +24,37 @@ func TestNestedCommandInOtherCluster(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		outer, endpoints, inner string // the outer command uses a, and the environment has the endpoints
-		warnings                int
+		refused                 bool
 	}{
-		{"lock x", b, lock, 1},
-		{"sem --limit 1 x", b, lock, 1},
-		{"elect x", b, lock, 1},
-		{"once x", b, lock, 1},
-		{"shards --count 1 set", b, lock, 1},
-		{"recv --ack x", b, lock, 1},
-		{"limit --rate 1/s x", b, lock, 1},
-		{"waitgroup run x", b, lock, 1},
-		{"lock x", b, coordctl + "map put m k v && unset COORD_OUTER_CLUSTER && " + coordctl + "--endpoints " + b + " map get m k", 1},
-		{"lock x", a, lock, 0},
-		{"lock x", strings.Replace(a, "127.0.0.1", "localhost", 1), lock, 0},
-		{"lock x", b, coordctl + "--endpoints " + a + " get locks", 0},
-		{"lock x", b, coordctl + "--help", 0},
+		{"lock x", b, lock, true},
+		{"sem --limit 1 x", b, lock, true},
+		{"elect x", b, lock, true},
+		{"once x", b, lock, true},
+		{"shards --count 1 set", b, lock, true},
+		{"recv --ack x", b, lock, true},
+		{"limit --rate 1/s x", b, lock, true},
+		{"waitgroup run x", b, lock, true},
+		{"lock x", b, coordctl + "map put m k v", true},
+		{"lock x", b, coordctl + "get locks", true},
+		{"lock x", b, coordctl + "status", true},
+		{"lock x", b, coordctl + "elect --observe x", true},
+		{"lock x", b, coordctl + "shards --observe x", true},
+		{"lock x", b, coordctl + "cron second x -- true", true},
+		{"lock x", b, coordctl + "--cluster other get locks", true},
+		{"lock x", b, "unset COORD_OUTER_CLUSTER; " + lock, false},
+		{"lock x", a, coordctl + "--endpoints " + b + " get locks", false},
+		{"lock x", b, coordctl + "shards --count 4 --of key", false},
+		{"lock x", a, lock, false},
+		{"lock x", strings.Replace(a, "127.0.0.1", "localhost", 1), lock, false},
+		{"lock x", b, coordctl + "--endpoints " + a + " get locks", false},
+		{"lock x", b, coordctl + "--help", false},
 	} {
 		args := append(strings.Fields("--timeout 60 --endpoints "+a+" "+tt.outer), "--ttl", "1h", "--", "sh", "-c", tt.inner)
 		cmd := exec.CommandContext(ctx, coordctlBinary(t), args...)
 		cmd.Env = append(os.Environ(), "COORD_ENDPOINTS="+tt.endpoints, "PATH="+filepath.Dir(cmd.Path)+":"+os.Getenv("PATH"))
 		out, err := cmd.CombinedOutput()
-		if err != nil || strings.Count(string(out), "the outer coordctl uses a different one") != tt.warnings {
+		refused := cmd.ProcessState.ExitCode() == 125 && strings.Contains(string(out), "the outer coordctl uses a different one")
+		if refused != tt.refused || !refused && err != nil {
 			t.Errorf("%+v: %v: %s", tt, err, out)
 		}
 	}

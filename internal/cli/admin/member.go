@@ -92,6 +92,7 @@ Exit codes:
     0  the node is a voter
     5  rejected by the cluster
     6  cluster unavailable
+   76  outcome unknown
   124  timed out (-w); the node was added but is not a voter yet`,
 		Example: `  coordctl member add 10.0.0.4:7601`,
 		Args:    app.ArgRange(1, 1),

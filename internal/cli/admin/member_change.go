@@ -34,7 +34,7 @@ func requestAdd(ctx context.Context, a *app.App, action, address, id string) (ad
 		return err
 	})
 	if err != nil {
-		return nil, app.WithOutcomeHint(err)
+		return nil, app.WithOutcome(err)
 	}
 	return added, nil
 }
@@ -97,7 +97,7 @@ func requestRemove(ctx context.Context, a *app.App, action, id string) error {
 	// Treat "not found" as success. The caller has just seen the member, so an earlier attempt or the leader
 	// must have removed it.
 	if err != nil && app.AsFailure(err).Code != app.ExitNotFound {
-		return app.WithOutcomeHint(err)
+		return app.WithOutcome(err)
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func transferLeader(ctx context.Context, a *app.App, to []string) error {
 		return err
 	})
 	if err != nil {
-		return app.WithOutcomeHint(err)
+		return app.WithOutcome(err)
 	}
 	return a.PrintText(leader + " leads\n")
 }

@@ -46,10 +46,11 @@ minutes per GiB, to load the backup. A longer --timeout extends this limit.
 Exit codes:
 
     0  restored
-    1  the file is corrupt, or the outcome is unknown
+    1  the file is corrupt
     2  invalid usage
     5  rejected by the cluster: not empty, out of space, or clock behind the backup's
     6  cluster unavailable
+   76  outcome unknown
   124  timed out`,
 		Example: `  coordctl snapshot restore coordd.backup
   coordctl snapshot restore --old-cluster-gone coordd.backup`,
@@ -82,6 +83,7 @@ Exit codes:
     0  the cluster accepts sessions
     5  rejected by the cluster: a member is running an older coordd
     6  cluster unavailable
+   76  outcome unknown
   124  timed out`,
 		Example: `  coordctl snapshot skip-wait`,
 		Args:    app.ArgRange(0, 0),
@@ -105,7 +107,7 @@ func skipRestoreWait(ctx context.Context, a *app.App, action string) (skipped ti
 		skipped = max(skipped, r.GetSkipped().AsDuration()) // an earlier attempt that got no response may have ended the wait
 		return err
 	})
-	return skipped, err
+	return skipped, app.WithOutcome(err)
 }
 
 // restoreFile verifies a backup and uploads it to the cluster. If gone is true, the user has confirmed that
@@ -167,7 +169,7 @@ func sendBackup(ctx context.Context, a *app.App, action string, f io.ReaderAt, s
 		})
 	})
 	if unanswered {
-		err = app.WithOutcomeHint(err)
+		err = app.WithOutcome(err)
 	}
 	return out, err
 }

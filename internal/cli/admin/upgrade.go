@@ -37,6 +37,7 @@ Exit codes:
     0  switched, or no switch was pending
     5  rejected by the cluster: a member is down or not upgraded, or permission denied
     6  cluster unavailable
+   76  outcome unknown
   124  timed out`,
 		Example: `  coordctl snapshot save before-upgrade.backup && coordctl upgrade finish`,
 		Args:    app.ArgRange(0, 0),
@@ -63,7 +64,7 @@ func finishUpgrade(ctx context.Context, a *app.App) error {
 		return err
 	})
 	if err != nil {
-		return err
+		return app.WithOutcome(err)
 	}
 	if tooOld {
 		return &app.Failure{Action: action, Reason: "a node is still running an older coordd", Hint: "upgrade that node first; see coordctl status", Code: app.ExitRefused}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coordd.dev/client"
 	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/logqueue"
@@ -37,6 +38,8 @@ type App struct {
 	Insecure  bool
 	tls       tlsFlags
 	tokenFile string
+
+	expectsOuter bool // tls.cluster comes from an outer coordctl
 
 	token       endpoint.TokenSource // nil without a token
 	stopRefresh func()               // nil unless a goroutine refreshes the token
@@ -85,6 +88,9 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 		return int(exit)
 	}
 	f := a.WithEndpointsHint(a.diagnose(ctx, AsFailure(err)))
+	if a.expectsOuter && errors.Is(classify(f), client.ErrWrongCluster) {
+		f = a.otherClusterFailure()
+	}
 	f.print(stderr, a.wantsJSON())
 	a.reportRejection(f)
 	return f.Code
@@ -126,13 +132,16 @@ func isCompletion(cmd *cobra.Command) bool {
 	return cmd.Name() == cobra.ShellCompRequestCmd || cmd.HasParent() && cmd.Parent().Name() == "completion"
 }
 
-// prepareConnection loads the credentials, unless the command needs no cluster.
+// prepareConnection loads the credentials and selects the cluster of a nested command, unless the command needs no cluster.
 func (a *App) prepareConnection(cmd *cobra.Command) error {
 	if _, ok := cmd.Annotations[NeedsNoCluster]; ok || !cmd.HasParent() {
 		return nil
 	}
 	a.TimeoutSet = cmd.Flags().Changed("timeout")
-	return a.LoadCredentials(cmd.Context(), cmd)
+	if err := a.LoadCredentials(cmd.Context(), cmd); err != nil {
+		return err
+	}
+	return a.expectOuterCluster()
 }
 
 // Keys for cobra.Command.Annotations.

@@ -25,6 +25,7 @@ const (
 	ExitUnavailable = 6
 
 	ExitNotAcquired = 75
+	ExitUnknown     = 76 // a change may or may not have taken effect; used by both groups
 	ExitLost        = 79
 	ExitTimeout     = 124 // used by both groups
 	ExitCoordctl    = 125

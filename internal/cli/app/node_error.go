@@ -42,7 +42,7 @@ func CallError(action, targets string, err error) *Failure {
 		coordv1.Reason_REASON_RESTORED:
 		f.Code, f.Hint = ExitUnavailable, cmp.Or(f.Hint, "try again")
 	case coordv1.Reason_REASON_UNKNOWN_OUTCOME:
-		f.Hint = OutcomeUnknownHint
+		f.Code, f.Hint = ExitUnknown, OutcomeUnknownHint
 	case coordv1.Reason_REASON_CUT_SHORT:
 	case coordv1.Reason_REASON_UNSPECIFIED:
 		f.explainTransport(targets)
@@ -77,9 +77,9 @@ func (f *Failure) explainTransport(targets string) {
 	}
 }
 
-// WithOutcomeHint adds a warning to err if the call might have taken effect despite the error. Use it
+// WithOutcome turns err into an unknown outcome if the call might have taken effect despite the error. Use it
 // for calls that modify state.
-func WithOutcomeHint(err error) error {
+func WithOutcome(err error) error {
 	f, ok := errors.AsType[*Failure](err)
 	if !ok || !f.MaybeDone {
 		return err
@@ -87,8 +87,8 @@ func WithOutcomeHint(err error) error {
 	switch f.Code {
 	case ExitNotFound:
 		f.Hint = "an earlier attempt that got no response may have succeeded"
-	case ExitUnavailable, ExitTimeout:
-		f.Hint = OutcomeUnknownHint
+	case ExitFailed, ExitUnavailable, ExitTimeout:
+		f.Code, f.Hint = ExitUnknown, OutcomeUnknownHint
 	}
 	return f
 }

@@ -48,7 +48,7 @@ func TestFailover(t *testing.T) {
 		{"rejected", "Call", []error{rejection("FORBIDDEN")}, 1, ExitRefused, false, 0},
 		{"lost response", "Call", []error{reset, rejection("NOT_FOUND")}, 2, ExitNotFound, true, 0},
 		{"interrupted by a shutdown", "Call", []error{rejection("STOPPING"), rejection("NOT_FOUND")}, 2, ExitNotFound, true, 0},
-		{"unknown outcome", "Call", []error{rejection("UNKNOWN_OUTCOME")}, 1, ExitFailed, true, 0},
+		{"unknown outcome", "Call", []error{rejection("UNKNOWN_OUTCOME")}, 1, ExitUnknown, true, 0},
 		{"shared timeout", "Call", nil, 2, ExitTimeout, true, timeout},
 		{"election", "Retry", []error{rejection("NO_LEADER"), down, nil}, 3, 0, false, retryInterval},
 		{"earlier round", "Retry", []error{rejection("NO_LEADER"), down, rejection("NOT_FOUND")}, 3, ExitNotFound, true, retryInterval},

@@ -94,7 +94,7 @@ func SessionError(action string, err error) error {
 		hint string
 	}{
 		{errors.ErrUnsupported, ExitRefused, ""},
-		{client.ErrUnknown, ExitFailed, OutcomeUnknownHint},
+		{client.ErrUnknown, ExitUnknown, OutcomeUnknownHint},
 		{client.ErrBusy, ExitHeld, ""},
 		{client.ErrNotFound, ExitNotFound, ""},
 		{client.ErrClosed, ExitRefused, ""},
@@ -103,7 +103,6 @@ func SessionError(action string, err error) error {
 		{client.ErrLimit, ExitRefused, ""},
 		{client.ErrForbidden, ExitRefused, ""},
 		{client.ErrUnavailable, ExitUnavailable, "try again"},
-		{client.ErrCutShort, ExitFailed, "a process exited before its work was done"},
 		{ErrNoAnswer, ExitTimeout, ""},
 	} {
 		if errors.Is(err, known.is) {

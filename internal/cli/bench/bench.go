@@ -72,6 +72,7 @@ Exit codes:
     2  invalid usage
     5  rejected by the cluster
     6  cluster unavailable
+   76  the outcome of a call is unknown
   124  timed out
   130  interrupted by Ctrl-C`,
 		Example: `  coordctl bench

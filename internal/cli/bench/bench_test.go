@@ -186,7 +186,7 @@ func TestBenchErrors(t *testing.T) {
 		code    int
 		unknown bool
 	}{
-		{client.ErrUnknown, app.ExitFailed, true},
+		{client.ErrUnknown, app.ExitUnknown, true},
 		{client.ErrLimit, app.ExitRefused, false},
 		{client.ErrForbidden, app.ExitRefused, false},
 		{&client.LostError{Reason: client.ReasonRevoked}, app.ExitFailed, false},

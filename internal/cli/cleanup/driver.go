@@ -186,7 +186,7 @@ func (d *driver) carryOut(ctx context.Context) error {
 		for token != "" {
 			step, err := d.call(ctx, p, token, progress)
 			if err != nil {
-				return err
+				return app.WithOutcome(err)
 			}
 			d.done.Removed += step.GetRemoved()
 			d.done.Left += step.GetLeft()

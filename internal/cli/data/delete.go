@@ -22,7 +22,7 @@ func deleteCommand(a *app.App) *cobra.Command {
   channel    including its elements and retry policy
   map        including its entries
   once       including its stored result
-  waitgroup  if it was cut short by a process that exited early
+  waitgroup  if it was cut short, so that its name can be used again
   semaphore  including its stored limit
   limiter    its next use starts with a full bucket
 

@@ -235,13 +235,14 @@ Exit codes: 0 success, even if the map is empty.`,
 }
 
 type entryJSON struct {
-	Key string `json:"key"`
+	Key       string `json:"key"`
+	KeyBase64 string `json:"key_base64,omitempty"` // set if the key is not UTF-8, which JSON cannot represent
 	app.BytesJSON
 	Revision string `json:"revision"`
 }
 
 func newEntryJSON(e client.Entry[string, []byte]) entryJSON {
-	return entryJSON{e.Key, app.NewBytesJSON(e.Value), strconv.FormatUint(uint64(e.Revision), 10)}
+	return entryJSON{e.Key, app.NewBytesJSON([]byte(e.Key)).Base64, app.NewBytesJSON(e.Value), strconv.FormatUint(uint64(e.Revision), 10)}
 }
 
 func (m *mapRun) watchCommand() *cobra.Command {

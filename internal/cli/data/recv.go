@@ -50,7 +50,8 @@ success: it waits 100ms to 10s before each element and lets other workers go fir
 --max-worker-backoff to change the maximum.
 
 A signal stops both the worker and the running COMMAND; use --grace to let COMMAND finish
-first. An interrupted attempt does not count against --max-attempts.
+first. An interrupted element is redelivered even if COMMAND exits with 0, and the attempt
+does not count against --max-attempts.
 
 To report a permanent failure, have COMMAND exit with the code set by --reject-exit-code.
 The element moves straight to the dead-letter channel, and the worker does not back off.
@@ -77,10 +78,11 @@ then does not count.
 Exit codes without --ack:
 
     0  received; with --follow, the channel is closed and empty
-    1  the channel is closed and empty, or an outage may have lost an element
+    1  the channel is closed and empty
     4  nothing to receive (with -n)
     5  rejected by the cluster
     6  cluster unavailable
+   76  outcome unknown: an outage may have lost an element
   124  timed out (with -w)
 
 The rest of this description, including the exit codes below, applies to --ack. If the

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -58,6 +59,7 @@ Exit codes:
     4  the send would block (with -n)
     5  the channel is closed or has a different capacity or codec, or a value is invalid
     6  cluster unavailable
+   76  outcome unknown: some values may have been sent
   124  timed out (with -w)
 
 The values sent are always a prefix of the input. After a failure or a signal, the message
@@ -105,7 +107,7 @@ func sendCommand(a *app.App) *cobra.Command {
 			return app.UsageError(cmd, "--after needs a capacity of 1 or more")
 		case f.raw && cmd.Flags().Changed("lines"), f.raw && !f.lines && len(values) > 0:
 			return app.UsageError(cmd, "--raw sends standard input as one value, so it cannot be combined with VALUE or --lines")
-		case f.lines && len(values) > 0 && values[0] != "-":
+		case f.lines && len(values) > 0 && !slices.Equal(values, []string{"-"}):
 			return app.UsageError(cmd, "VALUE and --lines cannot be combined")
 		case !f.lines && !f.raw && len(values) == 0:
 			return app.UsageError(cmd, "VALUE is missing; pass - or --lines to send lines from standard input")

@@ -143,7 +143,7 @@ func TestSendReportsLinesInDoubt(t *testing.T) {
 		time.Sleep(time.Second)
 		s.cluster.Pause(s.sending)
 		fmt.Fprint(w, "c\nd\ne\n")
-		s.wantExit(app.ExitFailed, "acceptable, resume at line 3", "a", "b")
+		s.wantExit(app.ExitUnknown, "acceptable, resume at line 3", "a", "b")
 	})
 	s := &sender{sendFlags: &sendFlags{lines: true}, sent: 2, unknown: 3}
 	if err := s.withPosition(new(app.Failure)); !strings.Contains(err.Error(), "lines 3 to 5 may have been sent") {

@@ -16,11 +16,11 @@ import (
 )
 
 const waitGroupHelp = `A wait group counts outstanding work. Each increment is tied to the session of the process
-that made it. If that process or its host crashes before the work is done, the group is
-cut short: all waiters receive an error. For this reason, the two subcommands that add
-work keep running until the work is done:
+that made it. If that session ends before the work is done, the group is cut short: every
+wait fails until you run "coordctl delete waitgroup NAME". For this reason, the two
+subcommands that add work keep running until the work is done:
 
-  run   adds 1, runs a command, and subtracts 1 when the command exits, even on failure
+  run   adds 1, runs a command, and subtracts 1 if the command succeeds
   add   adds N and blocks until other processes bring the count to 0 with "done"
 
 Use a new name for each round of work.`
@@ -45,8 +45,9 @@ func groupRunCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run [flags] NAME -- COMMAND [ARG...]",
 		Short: "Run a command as part of a wait group",
-		Long: `Add 1 to the wait group NAME, run a command, and subtract 1 when the command exits. If the
-lease is lost, coordctl stops the command and all waiters receive an error.
+		Long: `Add 1 to the wait group NAME, run a command, and subtract 1 when the command exits with 0.
+If the command fails or is interrupted, or the lease is lost, the group is cut short. To
+count a failure as done, run sh -c 'COMMAND || true'.
 
 ` + waitGroupHelp + "\n\n" + run.Help,
 		Example:     `  coordctl waitgroup run migration/7 -- echo migrating`,
@@ -135,7 +136,7 @@ so add the work before anyone starts waiting.
 Exit codes:
 
     0  all work is done
-    1  the group was cut short because a process exited before its work was done
+    1  the group was cut short because some work failed or was lost
     4  the count is not 0 (with -n)
     6  cluster unavailable
   124  timed out (with -w)`,
@@ -203,5 +204,9 @@ func (g *groupRun) wait(ctx context.Context, c *client.Client, f *waitFlags) err
 		}
 		return fmt.Sprintf("the count is %d", d.Held)
 	}, g.action)
+	if f, ok := errors.AsType[*app.Failure](err); ok && errors.Is(f.Err, client.ErrCutShort) {
+		f.Reason = "the group was cut short: some work failed or was lost"
+		f.Hint = "to reuse its name, run: " + g.CommandPrefix() + "delete waitgroup " + shell.Operand(g.name)
+	}
 	return err
 }

@@ -128,9 +128,10 @@ type changeJSON struct {
 	Waited    string            `json:"waited,omitempty"`
 	Held      string            `json:"held,omitempty"`
 	Reason    string            `json:"reason,omitempty"`
-	Key       *string           `json:"key,omitempty"`    // map key
-	Data      *app.BytesJSON    `json:"data,omitempty"`   // value of the key
-	Object    *objectJSON       `json:"object,omitempty"` // set if Type is "present"
+	Key       *string           `json:"key,omitempty"`        // map key
+	KeyBase64 string            `json:"key_base64,omitempty"` // set if the key is not UTF-8
+	Data      *app.BytesJSON    `json:"data,omitempty"`       // value of the key
+	Object    *objectJSON       `json:"object,omitempty"`     // set if Type is "present"
 }
 
 func newChangeJSON(c *coordv1.ObjectChange) changeJSON {
@@ -157,6 +158,7 @@ func newChangeJSON(c *coordv1.ObjectChange) changeJSON {
 	}
 	if t := c.GetType(); t == coordv1.ChangeType_CHANGE_TYPE_STORED || t == coordv1.ChangeType_CHANGE_TYPE_DELETED {
 		v.Key, v.Data = new(string(c.GetKey())), new(app.NewBytesJSON(c.GetData()))
+		v.KeyBase64 = app.NewBytesJSON(c.GetKey()).Base64
 	}
 	if c.GetEndReason() != 0 {
 		v.Reason = enumName(c.GetEndReason().String(), "END_REASON_")

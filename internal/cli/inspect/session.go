@@ -219,7 +219,7 @@ func revokeSession(ctx context.Context, a *app.App, id uint64, now bool) error {
 		return err
 	})
 	if err != nil {
-		return app.WithOutcomeHint(err)
+		return app.WithOutcome(err)
 	}
 	if redis {
 		fmt.Fprintf(a.Stderr, "coordctl: session %[1]s revoked; its Redis client is not notified, but cannot extend the key, which expires after its TTL; "+

@@ -33,7 +33,7 @@ func TestRevokeWithoutAnswerIsUnknown(t *testing.T) {
 	})
 	a := &app.App{Endpoints: addr, Timeout: app.Duration(time.Minute), Stderr: io.Discard}
 	err := revokeSession(t.Context(), a, 42, true)
-	if f, _ := errors.AsType[*app.Failure](err); f == nil || f.Code != app.ExitUnavailable || f.Hint != app.OutcomeUnknownHint {
+	if f, _ := errors.AsType[*app.Failure](err); f == nil || f.Code != app.ExitUnknown || f.Hint != app.OutcomeUnknownHint {
 		t.Errorf("%v", err)
 	}
 }

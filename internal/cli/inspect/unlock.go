@@ -41,7 +41,8 @@ If the object has several holds, unlock lists them. Select one with --session, a
 --seq if that session has more than one.
 
 Exit codes: 0 released, 2 invalid usage (missing --force or ambiguous hold), 3 hold not
-found, 5 rejected by the cluster, 124 timed out (revoked but not yet released).`
+found, 5 rejected by the cluster, 76 outcome unknown, 124 timed out (revoked but not yet
+released).`
 
 func unlockCommand(a *app.App) *cobra.Command {
 	u := &unlocker{App: a}
@@ -253,7 +254,7 @@ func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 	case f.Code == app.ExitNotFound:
 		f.Reason = "the hold of " + humanize.Party(p) + " has already ended"
 	}
-	return app.WithOutcomeHint(f)
+	return app.WithOutcome(f)
 }
 
 func (u *unlocker) notUpgradedError(p *coordv1.Party) error {

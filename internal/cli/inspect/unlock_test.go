@@ -41,7 +41,7 @@ func TestUnlockFails(t *testing.T) {
 	}{
 		"no seq":        {&failingLeader{}, app.ExitRefused, oldLeader},
 		"unimplemented": {&failingLeader{seq: 1, err: status.Error(codes.Unimplemented, "unknown method")}, app.ExitRefused, oldLeader},
-		"unknown":       {&failingLeader{seq: 1, err: apierror.SafeToRetry("revoke", "the leader has changed")}, app.ExitUnavailable, app.OutcomeUnknownHint},
+		"unknown":       {&failingLeader{seq: 1, err: apierror.SafeToRetry("revoke", "the leader has changed")}, app.ExitUnknown, app.OutcomeUnknownHint},
 		"released":      {&failingLeader{seq: 1, err: apierror.New(coordv1.Reason_REASON_NOT_FOUND, "", "ended", "", nil)}, app.ExitNotFound, "nothing was revoked"},
 	} {
 		addr := clitest.Serve(t, func(s *grpc.Server) {

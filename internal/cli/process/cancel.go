@@ -8,7 +8,8 @@ import (
 // A cancellation records the termination signals that a job has received. While the command is running, it is up to the
 // command how to react. Once the command has exited, coordctl terminates the remaining subprocesses and waits for them.
 type cancellation struct {
-	askedToEnd  bool // coordctl has received a termination signal
+	endSignal syscall.Signal // the last termination signal that coordctl has forwarded, or 0
+
 	terminated  bool // a signal other than INT or HUP arrived; those two can also mean "cancel this query" or "reload"
 	interrupted bool // a termination signal other than HUP arrived
 	cancelled   bool // the command has exited, and the job's other processes must exit too
@@ -21,7 +22,7 @@ type cancellation struct {
 // noteSignal records which processes are running when a signal arrives, and which of them it does not
 // reach.
 func (c *Child) noteSignal(sig syscall.Signal, attached, daemons []process) {
-	c.askedToEnd = true
+	c.endSignal = sig
 	c.interrupted = c.interrupted || sig != syscall.SIGHUP
 	c.terminated = c.terminated || sig != syscall.SIGINT && sig != syscall.SIGHUP
 	c.before, c.daemonsBefore, c.unreached = attached, daemons, make(map[int]bool)
@@ -46,10 +47,10 @@ func (c *Child) checkCancelled() bool {
 			c.before, c.unreached = nil, make(map[int]bool)
 		}
 	// The command may have handled the signal and finished normally.
-	case c.askedToEnd && !c.terminated && c.ExitStatus() == 0:
+	case c.endSignal != 0 && !c.terminated && c.ExitStatus() == 0:
 		attached, _ := c.running()
 		c.cancelled = slices.ContainsFunc(attached, func(p process) bool { return slices.ContainsFunc(c.before, p.is) })
-	case c.askedToEnd:
+	case c.endSignal != 0:
 		c.cancelled = true
 	case c.KilledBy() != 0: // the signal went to the command alone
 		attached, _ := c.running()

@@ -18,6 +18,7 @@ type Child struct {
 
 	cancellation
 	stopping    bool          // coordctl was asked to stop, and has not forwarded the signal
+	stopped     bool          // coordctl stopped the command while it was running
 	endedBefore bool          // the command had already exited when coordctl tried to stop it
 	overrun     time.Duration // how long the job kept running after it should have stopped; 0 if it stopped in time
 }
@@ -140,10 +141,25 @@ func (c *Child) ExitStatus() int {
 }
 
 // AskedToEnd reports whether coordctl received a termination signal while the command was running.
-func (c *Child) AskedToEnd() bool { return c.askedToEnd || c.stopping }
+func (c *Child) AskedToEnd() bool { return c.endSignal != 0 || c.stopping }
 
-// SucceededBefore reports whether the command had already exited with 0 when coordctl tried to stop it.
-func (c *Child) SucceededBefore() bool { return c.endedBefore && c.ExitStatus() == 0 }
+// InterruptedBy returns the signal with which coordctl interrupted the job, or 0. The exit code of an interrupted
+// command does not show whether its work has finished, because a shell script that traps the signal often exits
+// with 0. INT and HUP interrupt a job only if they cancel it; see [Child.checkCancelled].
+func (c *Child) InterruptedBy() syscall.Signal {
+	switch {
+	case c.stopped:
+		return syscall.SIGTERM
+	case c.terminated, c.cancelled:
+		return c.endSignal
+	}
+	return 0
+}
+
+// SucceededBefore reports whether the command had already finished successfully when coordctl tried to stop it.
+func (c *Child) SucceededBefore() bool {
+	return c.endedBefore && c.ExitStatus() == 0 && c.InterruptedBy() == 0
+}
 
 // KilledBy returns the signal that ended the command, or 0.
 func (c *Child) KilledBy() syscall.Signal {

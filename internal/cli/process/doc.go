@@ -12,7 +12,8 @@
 //
 // A job ends in one of four ways:
 //
-//   - The command exits on its own. The supervisor neither stops nor waits for any remaining subprocesses.
+//   - The command exits on its own. The supervisor reports any remaining subprocesses except daemons, but
+//     neither stops them nor waits for them.
 //   - A signal cancels the job. The supervisor waits indefinitely for all of the job's processes to exit.
 //   - The lock is lost, the command times out, or the grace period expires. The supervisor sends
 //     SIGTERM and then SIGKILL, but leaves daemons running. It reports those daemons and any processes

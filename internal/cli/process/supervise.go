@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"os"
-	"slices"
 	"syscall"
 	"time"
 
@@ -27,6 +26,7 @@ type Supervisor struct {
 
 	OnSurvivors  func(why StopReason, s Survivors)   // called for processes that could not be stopped
 	OnWaiting    func(s Survivors)                   // called if a cancelled job is slow to end
+	OnLeftovers  func(s Survivors)                   // called if the command exits on its own and leaves processes; may be nil
 	OnEnded      func()                              // called when a confined job's command exits on its own or after HUP
 	OnSlowStop   func()                              // called if the command is still running long after Stop, and there is no grace period
 	OnGrace      func()                              // called when the grace period begins
@@ -68,6 +68,7 @@ func (g Supervisor) Supervise(c *Child) StopReason {
 			ended := c.Ended
 			c.note(r, ok)
 			if !ended && s.commandEnded() {
+				s.reportLeftovers()
 				return s.reason
 			}
 			s.nextCheck.Reset(0)
@@ -158,15 +159,6 @@ func (s *shutdown) checkHold(lost bool) {
 // commandEnded handles the end of the command. It returns true if there is nothing else to wait for.
 func (s *shutdown) commandEnded() (over bool) {
 	c := s.child
-	// Take a shortcut if no processes remain. The shortcut is not used if there is a grace period, because a TERM
-	// must then be handled even if it arrived just before the command exited successfully.
-	if c.Adopts && c.Empty && s.Grace == nil && !c.confined {
-		if c.ExitStatus() != 0 { // a service manager may have signalled both coordctl and the command
-			c.stopping = slices.ContainsFunc(takeSignals(s.Signals), AsksToEnd) || c.stopping
-		}
-		s.checkHold(false)
-		return s.reason == NotStopped
-	}
 	if !c.confined || s.undisturbed() { // takeSignals is slow if hundreds of jobs call it at once
 		// If both coordctl and the command received a signal, the command may have exited before coordctl handled
 		// the signal.
@@ -182,6 +174,17 @@ func (s *shutdown) commandEnded() (over bool) {
 		s.OnEnded()
 	}
 	return s.reason == NotStopped && !c.cancelled
+}
+
+// reportLeftovers reports the processes, other than daemons, that outlive the command.
+func (s *shutdown) reportLeftovers() {
+	if left, _ := s.child.running(); s.OnLeftovers == nil || len(left) == 0 {
+		return
+	}
+	time.Sleep(exitCheckInterval) // a process such as tee(1) exits right after the command
+	if left, _ := s.child.running(); len(left) > 0 {
+		s.OnLeftovers(Survivors{left, leftBehind})
+	}
 }
 
 // undisturbed reports whether nothing has begun to stop the job.
@@ -213,6 +216,7 @@ func (s *shutdown) awaitCancelled() (gone bool) {
 // start sends TERM. The countdown to KILL is measured from the given time.
 func (s *shutdown) start(reason StopReason, from time.Time) {
 	ran := s.child.signalAll(syscall.SIGTERM)
+	s.child.stopped = s.child.stopped || ran
 	s.child.endedBefore = s.child.endedBefore || s.reason == NotStopped && !ran && !s.child.cancelled
 	s.reason, s.untilKill = reason, countdown{from, s.KillAfter}
 	s.child.signalAll(syscall.SIGCONT) // a suspended process, as after ^Z, cannot act on TERM

@@ -33,6 +33,7 @@ const (
 	notKilledYet                           // KILL has had no effect yet, because they are blocked in the kernel
 	inOwnSession                           // they are daemons, which coordctl does not stop
 	stillEnding                            // a signal has cancelled the job, and they are slow to exit or ignore it
+	leftBehind                             // the command has exited on its own without waiting for them
 )
 
 func (s Survivors) String() string {
@@ -51,7 +52,7 @@ func (s Survivors) String() string {
 		return text + " after SIGKILL"
 	case inOwnSession:
 		return text + " as a daemon, which coordctl does not stop"
-	case stillEnding:
+	case stillEnding, leftBehind:
 	}
 	return text
 }

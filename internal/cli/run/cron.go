@@ -33,9 +33,10 @@ Unsuccessful ticks are handled as follows:
 
   failed       COMMAND exited with a non-zero code or exceeded --max-run. coordctl
                reports the failure and continues with the next tick.
-  interrupted  The replica crashed or lost the lock, or COMMAND was killed. The tick is
-               retried with a higher COORD_FENCING_TOKEN and COORD_ATTEMPT. An attempt
-               interrupted by stopping coordctl does not count against --max-attempts.
+  interrupted  The replica crashed, lost the lock or stopped COMMAND, or COMMAND was
+               killed. The tick is retried with a higher COORD_FENCING_TOKEN and
+               COORD_ATTEMPT, even if COMMAND then exited with 0. An attempt interrupted
+               by stopping coordctl does not count against --max-attempts.
   missed       No replica was running, the cluster was unavailable, or an earlier run was
                still in progress. coordctl runs the latest tick within the --catch-up
                window (with --missed all, each one in order) and reports skipped ticks.
@@ -88,9 +89,12 @@ func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error 
 	if err := f.check(cmd, args); err != nil {
 		return err
 	}
-	s, err := parseSchedule(a, cmd, args[0], f.zone)
+	s, err := parseSchedule(cmd, args[0], f.zone)
 	if err != nil {
 		return err
+	}
+	if fail := zoneConflict(a, cmd, s, wallClock()); fail != nil { // not an error, because cron runs every tick in any zone
+		fmt.Fprintln(a.Log(), "coordctl: "+fail.Error())
 	}
 	if f.next > 0 {
 		return printTicks(a, s, f.next)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -36,7 +37,7 @@ type cronReplica struct {
 	// The lock has its own retrier because it requires a separate permission. A successful read of the record does
 	// not show that the replica may acquire the lock.
 	retrier, lockRetrier app.Retrier
-	logLimit             retry.LogLimit
+	logLimit, overrunLog retry.LogLimit
 
 	started  time.Time
 	adopted  bool      // rules.since is known
@@ -216,7 +217,9 @@ func (r *cronReplica) runTick(ctx context.Context, hold *client.Hold, running cr
 	if fail != nil {
 		return fail
 	}
-	child, err := r.runCommand(r.client, hold, cmd)
+	stopReports := r.reportOverrun(ctx)
+	child, err := r.runTask(r.client, hold, cmd)
+	stopReports()
 	fail, _ = errors.AsType[*app.Failure](err)
 	if child == nil && fail.Code != app.ExitLost {
 		return fail // this replica cannot run the command, and leaves the job to the others
@@ -240,6 +243,26 @@ func (r *cronReplica) runTick(ctx context.Context, hold *client.Hold, running cr
 	return nil
 }
 
+// reportOverrun reports ticks that become due while the command is running, at a limited rate, until stop is
+// called.
+func (r *cronReplica) reportOverrun(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var reporting sync.WaitGroup
+	reporting.Go(func() {
+		s, began := r.rules.schedule, time.Now()
+		for tick := s.Next(wallClock()); app.Sleep(ctx, time.Until(tick)) == nil; tick = s.Next(wallClock()) {
+			if r.overrunLog.ShouldLog() {
+				r.reportf("%s is still running after %s, so tick %s is missed; use --max-run to limit a run",
+					humanize.Quote(r.argv[0]), humanize.Duration(time.Since(began)), s.Format(tick))
+			}
+		}
+	})
+	return func() {
+		cancel()
+		reporting.Wait()
+	}
+}
+
 // giveBack leaves a tick to the next replica, because this replica is shutting down. The attempt does not
 // count against --max-attempts.
 func (r *cronReplica) giveBack(ctx context.Context, running cronRecord) {
@@ -250,7 +273,7 @@ func (r *cronReplica) giveBack(ctx context.Context, running cronRecord) {
 	_, _ = r.store.replace(ctx, running, stopped) // if this fails, the attempt counts as if the replica had crashed
 }
 
-// tickOutcome converts the results of runCommand into a tick's state and exit code.
+// tickOutcome converts the results of runTask into a tick's state and exit code.
 func tickOutcome(c *process.Child, err error) (state tickState, code int) {
 	exit, exited := errors.AsType[app.ExitCode](err)
 	killed := exited && slices.Contains([]syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGKILL, syscall.SIGTERM}, c.KilledBy())
@@ -313,6 +336,8 @@ func (r *cronReplica) fatal(err error) *app.Failure {
 		return fail
 	}
 	switch {
+	case r.client == nil:
+		return app.DialError(r.title(), r.targets, err, r.answerLimit(dialTimeout), app.ExitCoordctl)
 	case errors.Is(err, errNotARecord), errors.Is(err, client.ErrMismatch):
 		return r.failure(errNotARecord.Error(), "choose another NAME, or delete the map with: "+r.CommandPrefix()+"delete map "+shell.Operand(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrForbidden):

@@ -8,6 +8,7 @@
 //	Under         run.go       look up the command; reject a nested run that would deadlock
 //	acquire       acquire.go   open a session, wait for the lock, report who holds it
 //	runCommand    run.go       start the command, forward signals, stop it if the lock is lost
+//	complete      task.go      record the success of a once, an element or a wait group's task
 //	release       run.go       release the lock, close the session
 //
 // The runner guarantees the following:
@@ -23,9 +24,9 @@
 //  4. If a signal arrives while coordctl is waiting, coordctl exits without leaving any state in the cluster.
 //     If the command is already running, coordctl forwards the signal and holds the lock until the command and
 //     its subprocesses have exited. SIGTERM is forwarded only after the --grace period. Interrupted work is
-//     requeued, and the attempt does not count as a failure.
+//     requeued whatever its exit code, and the attempt does not count as a failure.
 //  5. The session is closed at the end of the run. Failing to close it does not affect the exit code.
-//     However, if coordctl acknowledges a channel element and receives no confirmation from the
+//     However, if coordctl records a command's success and receives no confirmation from the
 //     cluster, the run fails.
 //
 // The limit subcommand skips the steps that follow "acquire". It holds nothing while the user's

@@ -11,7 +11,6 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/retry"
 )
 
@@ -55,6 +54,8 @@ type elementHold struct {
 }
 
 func (h elementHold) Unlock(ctx context.Context) error { return h.Requeue(ctx) }
+
+func (h elementHold) complete(ctx context.Context) error { return h.Ack(ctx) }
 
 // passTo passes the element to the command on standard input and, if possible, in the environment.
 func (h elementHold) passTo(cmd *process.Command) {
@@ -181,18 +182,4 @@ func (w *elementWorker) receive(ctx context.Context, c *client.Client) (Hold, er
 		return nil, errDrained
 	}
 	return elementHold{element.Delivery, app.NewRejectionFile()}, nil
-}
-
-// acknowledge removes the element from the channel, because the command has succeeded.
-func (w *elementWorker) acknowledge(ctx context.Context, d elementHold) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(dialTimeout))
-	defer cancel()
-	err := d.Ack(ctx)
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, client.ErrUnknown):
-		return w.failure(humanize.Quote(w.argv[0])+" succeeded, but the cluster has not confirmed the acknowledgement", "the element may be delivered again", app.ExitCoordctl)
-	}
-	return w.failure(humanize.Quote(w.argv[0])+" succeeded, but the element was lost before it was acknowledged", "it will be delivered again", app.ExitLost)
 }

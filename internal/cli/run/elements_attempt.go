@@ -17,17 +17,17 @@ import (
 // process runs the command for an element, and then acknowledges the element or returns it to the channel. If
 // goOn is false, coordctl exits with err.
 func (w *elementWorker) process(ctx context.Context, c *client.Client, element elementHold, cmd *process.Command) (goOn bool, err error) {
-	child, err := w.runCommand(c, element, cmd)
+	child, err := w.runTask(c, element, cmd)
 	rejection := element.rejection.Take()
 	stopping := child != nil && child.AskedToEnd()
 	goOn = w.source.Follow && !stopping
 	switch {
 	case err == nil:
 		w.backoff.Succeeded()
-		return w.survive(ctx, goOn, element, w.acknowledge(ctx, element))
+		return w.survive(ctx, goOn, element, w.complete(ctx, element))
 	case app.AsFailure(err).Code == app.ExitLost:
 		return w.survive(ctx, goOn, element, err)
-	case stopping:
+	case stopping && app.AsFailure(err).Code != app.ExitTimeout:
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
 		defer cancel()
 		_ = element.Requeue(ctx) // if this fails, the element is redelivered when the lease expires

@@ -58,7 +58,7 @@ func childEnv(environ []string, held ancestor, token client.Token, session clien
 // might use a different cluster.
 func (r *runner) lookUpCluster(ctx context.Context) {
 	if r.Endpoints != "" && len(r.argv) > 0 && !slices.Contains(lineageKinds(), r.claim.Kind) {
-		r.clusterID = r.FetchClusterID(ctx)
+		r.clusterID = cmp.Or(r.FetchClusterID(ctx), "unknown") // nested commands must then use the same endpoints
 	}
 }
 

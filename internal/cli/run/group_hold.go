@@ -8,8 +8,8 @@ import (
 	"coordd.dev/client"
 )
 
-// JoinGroup returns a function that increments a wait group. Unlocking the resulting hold decrements it. If
-// the session is lost during the call, the hold's Err method reports that.
+// JoinGroup returns a function that increments a wait group. If the session is lost during the call, the hold's
+// Err method reports that.
 func JoinGroup(name string) AcquireFunc {
 	return func(ctx context.Context, c *client.Client) (Hold, error) {
 		h := groupHold{client: c, group: c.WaitGroup(name), session: c.Session()}
@@ -45,9 +45,12 @@ func (h groupHold) Err() error {
 	return nil
 }
 
-// Unlock decrements the group. If the session is lost, the cluster has already done so, and another
+// Unlock does nothing. If the task is not complete, closing the session cuts the group short.
+func (h groupHold) Unlock(context.Context) error { return nil }
+
+// complete decrements the group. If the session is lost, the cluster has already done so, and another
 // decrement would remove another process's work.
-func (h groupHold) Unlock(ctx context.Context) error {
+func (h groupHold) complete(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.session.Context(), cancel)()

@@ -22,12 +22,14 @@ const onceHelp = `Run a command once across all hosts that use the same NAME. On
 the others wait. When COMMAND exits with 0, NAME is marked as done, and the other hosts
 print a notice and exit with 0. So does any host that starts later.
 
-If COMMAND fails or its host crashes, the next host runs it with a higher fencing token.
-NAME remains done until --keep expires or you run "coordctl delete once NAME".
+If COMMAND fails or is interrupted, or its host crashes, the next host runs it with a
+higher fencing token. NAME remains done until --keep expires or you run
+"coordctl delete once NAME".
 
 With --every, COMMAND runs once per scheduled time (a tick), and {tick} in NAME is
 replaced with the most recent tick. "coordctl once" does not wait for the next tick, so
-start it from a crontab or a timer, or use coordctl cron instead.`
+start it from a crontab or a timer, or use coordctl cron instead. --tz is required if the
+host's time zone would give other ticks than UTC.`
 
 // onceFlags holds the unvalidated flags of once.
 type onceFlags struct {
@@ -37,14 +39,23 @@ type onceFlags struct {
 	quiet           bool
 }
 
+func (f *onceFlags) register(cmd *cobra.Command) {
+	registerZone(cmd, &f.zone)
+	flags := cmd.Flags()
+	flags.StringVar(&f.every, "every", "", "run once per tick of `SCHEDULE`")
+	flags.Var(&f.keep, "keep", "how long to remember that NAME is done (default forever; with --every, the longer of two periods and 1h)")
+	flags.Var(&f.tolerance, "tolerance", "use the upcoming tick if it is due within this time (default a tenth of the period, from 5s to 30s)")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not report that COMMAND is running elsewhere or is already done")
+}
+
 func onceCommand(a *app.App) *cobra.Command {
-	f := onceFlags{tolerance: app.Duration(5 * time.Second)}
+	var f onceFlags
 	cmd := &cobra.Command{
 		Use:   "once [flags] NAME -- COMMAND [ARG...]",
 		Short: "Run a command once across many hosts, or once per period",
 		Long:  onceHelp + "\n\n" + scheduleHelp + "\n\n" + Help,
 		Example: `  coordctl once migrate/v42 -- echo "migrating"
-  coordctl once 'backup/{tick}' --every day --keep 48h -- echo "backup of {tick}"
+  coordctl once 'backup/{tick}' --every day --tz UTC --keep 48h -- echo "backup of {tick}"
   coordctl once -q 'report/{tick}' --every '30 6 * * 1-5' --tz Europe/Berlin -- echo "report"
   coordctl once -n -E 0 'sync/{tick}' --every 10m -- echo "sync"   # do not wait for another host`,
 		Annotations: map[string]string{app.RunsCommand: ""},
@@ -52,12 +63,7 @@ func onceCommand(a *app.App) *cobra.Command {
 	f.Flags = NewFlags(a, cmd)
 	f.RegisterWait(cmd)
 	f.RegisterNonblock(cmd)
-	registerZone(cmd, &f.zone)
-	flags := cmd.Flags()
-	flags.StringVar(&f.every, "every", "", "run once per tick of `SCHEDULE`")
-	flags.Var(&f.keep, "keep", "how long to remember that NAME is done (default forever; with --every, the longer of two periods and 1h)")
-	flags.Var(&f.tolerance, "tolerance", "use the upcoming tick if it is due within this time")
-	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not report that COMMAND is running elsewhere or is already done")
+	f.register(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name, o, err := f.Parse(cmd, args)
 		if err != nil {
@@ -99,9 +105,15 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, 
 	if err := f.check(cmd, job.name); err != nil || !cmd.Flags().Changed("every") {
 		return err
 	}
-	s, err := parseSchedule(f.app, cmd, f.every, f.zone)
+	s, err := parseSchedule(cmd, f.every, f.zone)
 	if err != nil {
 		return err
+	}
+	if fail := zoneConflict(f.app, cmd, s, now); fail != nil { // two runs could get the same tick
+		return fail
+	}
+	if !cmd.Flags().Changed("tolerance") {
+		f.tolerance = app.Duration(min(max(s.Next(now).Sub(s.Last(now))/10, 5*time.Second), 30*time.Second))
 	}
 	tick := s.Current(now, time.Duration(f.tolerance))
 	gap := s.LongestGap(tick)
@@ -162,17 +174,5 @@ func (r *runner) runOnce(ctx context.Context, cmd *process.Command, startBy time
 		return r.failure("not started: the tick is so old that its completion record may have expired",
 			"set --keep to more than the longest time a host may wait", app.ExitCoordctl)
 	}
-	if _, err := r.runCommand(c, once, cmd); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.answerLimit(dialTimeout))
-	defer cancel()
-	if err := once.complete(ctx); err != nil {
-		reason := humanize.Quote(r.argv[0]) + " succeeded, but the cluster has not confirmed that it is done"
-		if ctx.Err() == nil {
-			reason += ": " + err.Error()
-		}
-		return r.failure(reason, "the command may run again; to check, run: coordctl describe once "+shell.Operand(r.claim.Name), app.ExitCoordctl)
-	}
-	return nil
+	return r.runAndComplete(ctx, c, once, cmd)
 }

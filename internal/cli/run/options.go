@@ -164,17 +164,22 @@ to COMMAND and sets these environment variables:
   COORD_SESSION_ID     session ID, for coordctl explain and coordctl session revoke
   COORD_LINEAGE        used by nested coordctl commands to detect deadlocks
 
-A nested coordctl does not inherit --endpoints or other flags. It warns if it uses a
-different cluster than the outer one, unless you unset COORD_OUTER_CLUSTER.
+A nested coordctl does not inherit --endpoints or other flags. It exits with 125 if it
+would use a different cluster than the outer one, unless it has its own --endpoints.
 
 With --grace, SIGTERM starts a graceful shutdown: coordctl stops accepting work and waits
 for COMMAND to finish. If the grace period expires, coordctl sends SIGTERM, followed by
 SIGKILL after --kill-after. It then releases the unfinished work and exits. Other signals
 are forwarded immediately.
 
+once, recv --ack and waitgroup run record a success only if COMMAND was not interrupted.
+If it exits with 0 after coordctl has sent it SIGTERM or SIGQUIT, coordctl exits with
+128+n. A command that handles SIGINT or SIGHUP and continues was not interrupted.
+
 If a signal terminates COMMAND, coordctl holds the lock until all of COMMAND's
 subprocesses have exited. If coordctl is killed, they are killed too. If COMMAND exits on
-its own, any remaining subprocesses keep running without the lock.
+its own, coordctl reports any remaining subprocesses except daemons. They keep running
+without the lock.
 
 coordctl can lose the lock, for example if the cluster is unreachable or an operator
 revokes the session. It then sends SIGTERM to COMMAND and its subprocesses, followed by
@@ -187,6 +192,7 @@ to exit. Only the fencing token protects data from these surviving processes.
 Exit codes: that of COMMAND, 128+n if signal n terminated it, or:
 
    75  not acquired, because of other clients (see -E)
+   76  COMMAND succeeded, but it is unknown whether the cluster has recorded that
    79  the lock was lost and COMMAND was stopped (a failure to stop it is reported)
   124  COMMAND ran longer than --max-run
   125  coordctl failed, for example because the cluster is unavailable

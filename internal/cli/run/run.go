@@ -96,6 +96,9 @@ func (r *runner) acquireAndRun(ctx context.Context, cmd *process.Command) error 
 	if err != nil {
 		return err
 	}
+	if task, ok := hold.(taskHold); ok {
+		return r.runAndComplete(ctx, c, task, cmd)
+	}
 	_, err = r.runCommand(c, hold, cmd)
 	return err
 }
@@ -220,6 +223,7 @@ func (r *runner) supervisor(hold holdState) process.Supervisor {
 		OnGrace:      r.reportGrace,
 		OnSurvivors:  func(reason process.StopReason, s process.Survivors) { r.reportSurvivors(hold, reason, s) },
 		OnWaiting:    r.reportWaiting,
+		OnLeftovers:  r.reportLeftovers,
 		OnLostSignal: r.reportLostSignal,
 	}
 }
@@ -250,6 +254,12 @@ func (r *runner) reportGrace() {
 // signal has terminated the command but not all of its subprocesses.
 func (r *runner) reportWaiting(s process.Survivors) {
 	r.warnf("%s: waiting: %s has exited, but %s", r.title(), humanize.Quote(r.argv[0]), s)
+}
+
+// reportLeftovers tells the user that processes keep running although the hold is about to end.
+func (r *runner) reportLeftovers(s process.Survivors) {
+	r.warnf("%s: %s has exited, but %s, no longer supervised; run the work in the foreground, or start a daemon with setsid",
+		r.title(), humanize.Quote(r.argv[0]), s)
 }
 
 // reportLostSignal tells the user that the command did not get a signal.

@@ -74,7 +74,7 @@ func TestDoneAfterLostSessionKeepsOtherWork(t *testing.T) {
 		}
 		cluster.Pause(c)
 		done := make(chan error)
-		go func() { done <- h.Unlock(t.Context()) }()
+		go func() { done <- h.(taskHold).complete(t.Context()) }()
 		time.Sleep(2 * ttl) // the group is cut short
 		other.WaitGroup("round").Add(1)
 		cluster.Resume(c)

@@ -1,8 +1,8 @@
 package run
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -51,7 +51,7 @@ func registerZone(cmd *cobra.Command, zone *string) {
 }
 
 // parseSchedule reads SCHEDULE and --tz.
-func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*schedule.Schedule, error) {
+func parseSchedule(cmd *cobra.Command, spec, zoneName string) (*schedule.Schedule, error) {
 	zone, err := schedule.Zone(zoneName)
 	if err != nil {
 		return nil, app.UsageError(cmd, "--tz "+humanize.Quote(zoneName)+": "+err.Error())
@@ -60,9 +60,7 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	interval, err := app.ParseDuration(strings.TrimSpace(strings.TrimPrefix(spec, "@every ")))
 	switch {
 	case err != nil:
-		if s, err = schedule.Parse(spec, zone); err == nil && !cmd.Flags().Changed("tz") {
-			warnOfLocalZone(a, wallClock())
-		}
+		s, err = schedule.Parse(spec, zone)
 	case zone != time.UTC:
 		err = errors.New("an interval has no time zone: omit --tz, or use crontab fields or a unit such as day")
 	default:
@@ -74,28 +72,27 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	return s, nil
 }
 
-// warnOfLocalZone prints a warning if CRON_TZ, TZ or the host's settings specify a time zone other than UTC.
-// Unlike the system's cron, coordctl ignores those settings and uses UTC, because all hosts must agree on the
-// zone. The host's zone is taken from now.Location().
-func warnOfLocalZone(a *app.App, now time.Time) {
-	const warning = "coordctl: the schedule is in UTC, although %s; pass --tz %s, or --tz UTC to silence this warning\n"
-	for _, variable := range []string{"CRON_TZ", "TZ"} {
-		zone := strings.TrimPrefix(a.Getenv(variable), ":")
-		if slices.Contains([]string{"", "UTC", "UTC0", "GMT", "GMT0"}, strings.TrimPrefix(zone, "Etc/")) {
-			continue
-		}
-		if _, err := schedule.Zone(zone); err != nil {
-			zone = "ZONE"
-		}
-		fmt.Fprintf(a.Log(), warning, variable+" is set", shell.Quote(zone))
-		return
+// zoneConflict returns a failure if the user has not passed --tz, and s would have other ticks in the zone that the
+// system's cron uses. coordctl cannot adopt that zone, because all hosts must agree on the ticks. The zone is taken
+// from CRON_TZ, TZ or now.Location().
+func zoneConflict(a *app.App, cmd *cobra.Command, s *schedule.Schedule, now time.Time) *app.Failure {
+	name := strings.TrimPrefix(cmp.Or(a.Getenv("CRON_TZ"), a.Getenv("TZ")), ":")
+	zone, err := schedule.Zone(name)
+	switch {
+	case err == nil:
+	case name == "", name == "UTC0", name[0] == '/':
+		name, zone = "ZONE", now.Location()
+	default: // a POSIX rule such as JST-9, which Go cannot read; assume an offset that changes the most ticks
+		name, zone = "ZONE", time.FixedZone(name, 15*60)
 	}
 	for months := range 12 { // some zones equal UTC for part of the year
-		if _, offset := now.AddDate(0, months, 0).Zone(); offset != 0 && a.Getenv("CRON_TZ") == "" {
-			fmt.Fprintf(a.Log(), warning, "this host uses another time zone", "ZONE")
-			return
+		if _, offset := now.AddDate(0, months, 0).In(zone).Zone(); !cmd.Flags().Changed("tz") && !s.SameAtOffset(offset) {
+			fail := app.UsageError(cmd, "the schedule is in UTC, but has other ticks in this host's time zone")
+			fail.Hint = "pass --tz " + shell.Quote(name) + " or --tz UTC, the same on all hosts"
+			return fail
 		}
 	}
+	return nil
 }
 
 // argvForTick returns a copy of argv, replacing each "{tick}" in the command's arguments with the given tick.

@@ -99,6 +99,23 @@ func (s *Schedule) Current(t time.Time, tolerance time.Duration) time.Time {
 	return last
 }
 
+// SameAtOffset reports whether the schedule would have the same ticks in a zone whose clocks are offset seconds
+// ahead of those in its own zone.
+func (s *Schedule) SameAtOffset(offset int) bool {
+	const allDays, allMonths, allWeekdays, day = 1<<32 - 2, 1<<13 - 2, 1<<7 - 1, 24 * 60
+	f := s.fields
+	if f == nil || offset == 0 {
+		return true
+	}
+	matches := func(minute int) uint64 { return f.Hour >> (minute % day / 60) & (f.Minute >> (minute % 60)) & 1 }
+	for minute := day; minute < 2*day; minute++ { // starts at day, because offset may be negative
+		if matches(minute) != matches(minute+offset/60) {
+			return false
+		}
+	}
+	return allDays&^f.Dom|allMonths&^f.Month|allWeekdays&^f.Dow == 0
+}
+
 // LongestGap returns the longest interval between consecutive ticks. Starting at tick, it examines 2,000
 // ticks or four years, whichever comes first.
 func (s *Schedule) LongestGap(tick time.Time) (longest time.Duration) {
