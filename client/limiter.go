@@ -267,7 +267,7 @@ func (l *Limiter) validate() error {
 	if l.session == nil {
 		return errZeroLimiter
 	}
-	return errors.Join(checkName(l.name), checkBucket(l.bucket.GetRate(), l.bucket.GetBurst()), l.cfg.checkWaitOptions(KindLimiter))
+	return errors.Join(checkName(l.name), checkBucket(l.bucket.GetRate(), l.bucket.GetBurst()), l.cfg.invalid)
 }
 
 // validateTake checks that l is valid and that n is within the allowed range.

@@ -53,7 +53,7 @@ func TestLimiterArguments(t *testing.T) {
 			"requested 4, but the burst is 3": errOf(l.ReserveContext(ctx, 4)),
 			"one call can take at most":       l.WaitN(ctx, math.MaxInt),
 			"not between -1099511627776 and 1099511627776": l.Adjust(ctx, math.MinInt),
-			"only to a semaphore":                          c.Limiter("l", 1, 3, client.WithGroup("g")).Wait(ctx),
+			"WithGroup does not apply":                     c.Limiter("l", 1, 3, client.WithGroup("g")).Wait(ctx),
 			"zero Limiter":                                 errOf(client.Select(ctx, new(client.Limiter).OnWait(1), l.OnWait(1))),
 		} {
 			wantInvalid(t, err, text)
