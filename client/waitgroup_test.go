@@ -3,6 +3,10 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -10,7 +14,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/testenv"
@@ -85,59 +88,136 @@ func TestWaitGroupCutShort(t *testing.T) {
 	})
 }
 
-// A dispatcher loses its session between two calls of Add.
-func TestWaitGroupReportsLostTasks(t *testing.T) {
-	for name, test := range map[string]func(t *testing.T, own, other *client.WaitGroup, lose func()){
-		"the round stays cut short until Wait": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
-			lose()
-			wantErr(t, own.AddContext(t.Context(), 1), client.ErrCutShort)
-			wantErr(t, own.GoContext(t.Context(), func(context.Context) {}), client.ErrCutShort)
-			other.Done()
-			wantErr(t, other.WaitContext(t.Context()), client.ErrCutShort)
-			wantErr(t, own.WaitContext(t.Context()), client.ErrCutShort)
-			own.Go(func() {})
-			own.Wait()
-		},
-		"an Add is in flight": func(t *testing.T, own, _ *client.WaitGroup, lose func()) {
-			go lose()
-			time.Sleep(time.Second)
-			wantErr(t, own.AddContext(t.Context(), 1), client.ErrCutShort)
-		},
-		"others still have tasks": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
+// A client loses its session with two tasks. Whatever the clients do next, Wait neither succeeds nor blocks once the
+// work has ended, until the group is deleted.
+func TestWaitGroupStaysCutShort(t *testing.T) {
+	for name, next := range map[string]func(t *testing.T, own, other *client.WaitGroup){
+		"nothing":               func(*testing.T, *client.WaitGroup, *client.WaitGroup) {},
+		"it adds a task":        func(_ *testing.T, own, _ *client.WaitGroup) { own.Go(func() {}) },
+		"another adds a task":   func(_ *testing.T, _, other *client.WaitGroup) { other.Go(func() {}) },
+		"it finishes its tasks": func(_ *testing.T, own, _ *client.WaitGroup) { own.Add(-2) },
+		"it finishes a task that another hands over": func(_ *testing.T, own, other *client.WaitGroup) {
 			other.Add(1)
-			lose()
-			for range 2 {
-				wantErr(t, own.AddContext(t.Context(), 1), client.ErrCutShort)
-			}
+			own.Done()
 		},
-		"another process begins a clean round": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
-			lose()
-			other.Go(func() {})
-			other.Wait()
-			wantErr(t, own.WaitContext(t.Context()), client.ErrCutShort)
-		},
-		"Add after the tasks were done": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
-			other.Add(-2)
-			lose()
-			testenv.Must(t, own.AddContext(t.Context(), 1))
-		},
-		"Wait after the tasks were done": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
-			other.Add(-2)
-			lose()
-			testenv.Must(t, own.WaitContext(t.Context()))
+		"its Done comes after Wait": func(t *testing.T, own, other *client.WaitGroup) {
+			mustPanic(t, client.ErrCutShort, own.Wait)
+			other.Add(1)
+			own.Done()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 				c := cluster.Dial()
-				c.WaitGroup("g").Add(2)
-				test(t, c.WaitGroup("g"), cluster.Dial().WaitGroup("g"), func() {
-					cluster.Pause(c)
-					time.Sleep(15 * time.Second)
-					cluster.Resume(c)
-				})
+				own, other := c.WaitGroup("g"), cluster.Dial().WaitGroup("g")
+				own.Add(2)
+				cluster.Pause(c)
+				time.Sleep(15 * time.Second)
+				cluster.Resume(c)
+				next(t, own, other)
+				mustPanic(t, client.ErrCutShort, other.Wait)
+				mustPanic(t, client.ErrCutShort, own.Wait)
+				testenv.Must(t, c.Delete(t.Context(), client.KindWaitGroup, "g"))
+				own.Go(func() {})
+				other.Wait()
 			})
 		})
+	}
+}
+
+// Losing a session does not affect tasks that were already done.
+func TestWaitGroupIgnoresLaterLoss(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c := cluster.Dial()
+		c.WaitGroup("g").Add(2)
+		cluster.Dial().WaitGroup("g").Add(-2)
+		cluster.Expire(c)
+		cluster.Resume(c)
+		c.WaitGroup("g").Go(func() {})
+		c.WaitGroup("g").Wait()
+	})
+}
+
+// A task of GoContext counts as done only if it ends before its context is cancelled.
+func TestWaitGroupTaskOutcomes(t *testing.T) {
+	type events struct{ cancel, lose func() }
+	for name, test := range map[string]struct {
+		task func(ctx context.Context, e events)
+		want error
+	}{
+		"return": {func(context.Context, events) {}, nil},
+		"Goexit": {func(context.Context, events) { runtime.Goexit() }, nil},
+		"return within the grace period": {func(_ context.Context, e events) {
+			e.cancel()
+			time.Sleep(time.Second)
+		}, nil},
+		"end of the grace period": {func(ctx context.Context, e events) {
+			e.cancel()
+			<-ctx.Done()
+		}, client.ErrCutShort},
+		"loss": {func(ctx context.Context, e events) {
+			e.lose()
+			<-ctx.Done()
+		}, client.ErrCutShort},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+				c, other := cluster.Dial(), cluster.Dial().WaitGroup("g")
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				e := events{cancel, func() { cluster.Expire(c) }}
+				testenv.Must(t, c.WaitGroup("g", client.WithGrace(5*time.Second)).GoContext(ctx, func(ctx context.Context) { test.task(ctx, e) }))
+				if err := other.WaitContext(t.Context()); !errors.Is(err, test.want) {
+					t.Errorf("Wait returned %v, want %v", err, test.want)
+				}
+			})
+		})
+	}
+}
+
+// Without a grace period, a cancellation cuts the group short at once, while its session and its other tasks continue.
+func TestWaitGroupCancelledTask(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c := cluster.Dial()
+		wg := c.WaitGroup("g")
+		ctx, cancel := context.WithCancel(t.Context())
+		testenv.Must(t, wg.GoContext(ctx, func(ctx context.Context) { <-ctx.Done() }))
+		wg.Add(1)
+		cancel()
+		synctest.Wait()
+		d := must(c.Describe(t.Context(), client.KindWaitGroup, "g"))(t)
+		wantEqual(t, "state", d.State, client.StateCut)
+		wantEqual(t, "counter", d.Held, int64(1))
+		wg.Done()
+		mustPanic(t, client.ErrCutShort, wg.Wait)
+	})
+}
+
+// slowPanic gives other goroutines time to run before the process crashes.
+type slowPanic struct{}
+
+func (slowPanic) Error() string {
+	time.Sleep(time.Second)
+	return "the task failed"
+}
+
+// As in package sync, Wait does not return while the panic of a task is crashing the process.
+func TestWaitGroupGoPanics(t *testing.T) {
+	if os.Getenv("TEST_PANICKING_TASK") != "" {
+		inBubble(t, 1, func(_ *testing.T, cluster *coordtest.Cluster) {
+			wg := cluster.Dial().WaitGroup("g")
+			wg.Go(func() { panic(slowPanic{}) })
+			wg.Wait()
+			fmt.Println("Wait returned")
+		})
+		return
+	}
+	testenv.System(t)
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestWaitGroupGoPanics$")
+	child.Env = append(os.Environ(), "TEST_PANICKING_TASK=1")
+	out, _ := child.CombinedOutput()
+	if text := string(out); !strings.Contains(text, "panic: the task failed") || strings.Contains(text, "Wait returned") {
+		t.Errorf("the program printed:\n%s", text)
 	}
 }
 
@@ -208,105 +288,5 @@ func TestWaitGroupGo(t *testing.T) {
 				t.Fatalf("Wait returned when %d of 3 functions had returned", ran.Load())
 			}
 		}
-	})
-}
-
-// A client adds two tasks and loses its session. Its late calls of Done must not complete the tasks of another
-// client, but it must still be able to complete a task on purpose.
-func TestDoneAfterLostSession(t *testing.T) {
-	for name, test := range map[string]struct {
-		before  func(own, other *client.WaitGroup)
-		after   func(t *testing.T, c *client.Client)
-		ignored int
-	}{
-		"both tasks were lost":       {ignored: 2},
-		"it had finished one":        {before: func(own, _ *client.WaitGroup) { own.Done() }, ignored: 1},
-		"another had finished one":   {before: func(_, other *client.WaitGroup) { other.Done() }, ignored: 1},
-		"another had finished both":  {before: func(_, other *client.WaitGroup) { other.Add(-2) }},
-		"Wait has reported the loss": {after: func(t *testing.T, c *client.Client) { mustPanic(t, client.ErrCutShort, c.WaitGroup("g").Wait) }},
-		"it has deleted the group": {after: func(t *testing.T, c *client.Client) {
-			testenv.Must(t, c.Delete(t.Context(), client.KindWaitGroup, "g"))
-		}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-				a, b := cluster.Dial(), cluster.Dial()
-				own, other := a.WaitGroup("g"), b.WaitGroup("g")
-				own.Add(2)
-				if test.before != nil {
-					test.before(own, other)
-				}
-				cluster.Pause(a)
-				time.Sleep(15 * time.Second)
-				cluster.Resume(a)
-				if test.after != nil {
-					test.after(t, a)
-				}
-				other.Add(5)
-				own.Done()
-				own.Add(-2)
-				wantEqual(t, "counter", must(b.Describe(t.Context(), client.KindWaitGroup, "g"))(t).Held, int64(5-3+test.ignored))
-			})
-		})
-	}
-}
-
-// Without the history, the client cannot tell a late Done from one that completes another client's task.
-func TestDoneAfterLostSessionWithoutHistory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var log logBook
-		n, c := dialManualNode(t, log.option())
-		wg := c.WaitGroup("g")
-		result := begin(func() error { return wg.AddContext(t.Context(), 1) })
-		n.answer(t, <-n.ops, coordv1.Code_CODE_DONE)
-		testenv.Must(t, <-result)
-		<-c.Session().Context().Done() // at the first renewal
-		result = begin(func() error { return wg.AddContext(t.Context(), -1) })
-		op := <-n.ops
-		for ; op.GetAdd() == nil; op = <-n.ops {
-			n.answer(t, op, coordv1.Code_CODE_DONE)
-		}
-		n.answer(t, op, coordv1.Code_CODE_DONE)
-		testenv.Must(t, <-result)
-		log.Await(t, "cannot tell whether tasks were lost")
-	})
-}
-
-// After an outage, each client of a fleet finds its own loss, however many were recorded after it.
-func TestDoneAfterManyLostSessions(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-		late, other := cluster.Dial(), cluster.Dial()
-		late.WaitGroup("g").Add(1)
-		cluster.Pause(late)
-		time.Sleep(15 * time.Second)
-		for range 30 { // more than the history returns by default
-			c := cluster.Dial()
-			c.WaitGroup("g").Add(1)
-			testenv.Must(t, c.Close())
-		}
-		other.WaitGroup("g").Add(5)
-		cluster.Resume(late)
-		late.WaitGroup("g").Done()
-		wantEqual(t, "counter", must(other.Describe(t.Context(), client.KindWaitGroup, "g"))(t).Held, int64(5))
-	})
-}
-
-// A second outage keeps Done from reading the history. Done must wait for it to end, instead of guessing.
-func TestDoneDuringSecondOutage(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-		late, other := cluster.Dial(), cluster.Dial()
-		late.WaitGroup("g").Add(1)
-		cluster.Pause(late)
-		time.Sleep(15 * time.Second)
-		cluster.Resume(late)
-		other.WaitGroup("g").Add(5)
-		late.WaitGroup("h").Add(0) // waits for the new session
-
-		cluster.Pause(late)
-		done := begin(func() error { return late.WaitGroup("g").AddContext(t.Context(), -1) })
-		time.Sleep(time.Minute)
-		cluster.Resume(late)
-		testenv.Must(t, <-done)
-		wantEqual(t, "counter", must(other.Describe(t.Context(), client.KindWaitGroup, "g"))(t).Held, int64(5))
 	})
 }

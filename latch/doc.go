@@ -23,7 +23,7 @@
 //   - A group's balances are ordered by when they became positive. There are no ties, so all nodes
 //     agree on which balance is the oldest.
 //   - A group is stored only while its counter is positive or it is marked as "cut short". That mark
-//     means that a session ended with unfinished tasks (rule E4).
+//     means that some of its tasks were never finished (rule E4).
 //   - A wait group has no holders, because Wait does not acquire anything.
 //
 // # Once invariants
@@ -41,19 +41,15 @@
 //   - Done decrements the calling session's balance (its count of unfinished tasks). If that session
 //     has no balance, Done decrements the oldest balance in the group instead.
 //   - When a session ends for any reason, the cluster subtracts its unfinished tasks from each group's
-//     counter and marks those groups as "cut short". When such a group's counter reaches zero, current
-//     and future calls to Wait return an error. Further calls to Done have no effect.
-//   - If the counter is zero, Add starts a new round of tasks and clears the "cut short" mark.
-//     Deleting the group has the same effect. Applications should use a different group name for each
-//     round. If a name is reused, a late Done from the previous round decrements the new round's
-//     counter.
+//     counter and marks those groups as "cut short". A session can also subtract a task as unfinished,
+//     which has the same effect.
+//   - A group stays cut short until it is deleted. Add and Done still succeed, but Wait returns an
+//     error whenever the counter is zero. A late Done for a lost task therefore cannot make Wait
+//     succeed. Before version 12, an Add to a zero counter clears the mark.
 //   - The counter cannot become negative, so an extra call to Done is rejected and has no effect. If
 //     the group is marked as "cut short", the extra call is ignored instead.
 //   - A session can have unfinished tasks in up to 10,000 groups. This limit bounds the cost of ending
 //     a session.
-//   - The Go client does not send Done for a task that was lost with its session, because the cluster
-//     has already subtracted the task from the counter. The change that reports the loss has the number
-//     of tasks.
 //
 // E5. Onces.
 //
@@ -63,9 +59,8 @@
 //     either receives another caller's result or runs the function again.
 //   - A single atomic step stores the result, ends the hold and delivers the result to all waiters.
 //     [Onces] keeps one copy of the result, rather than one per caller.
-//   - Failure handling depends on whether the client method takes a context. If it does not, a panic
-//     in the function is stored as the result. If it does, neither a panic nor an error is stored, so
-//     the next caller runs the function again.
+//   - Clients store only success, so after a panic or an error the next caller runs the function again.
+//     A result can nevertheless record a panic, because Go clients up to release 0.5.0 store one.
 //   - The caller that runs the function can specify how long to keep the result after the function
 //     completes. Once the result expires, the next caller runs the function again.
 //   - A client caches the result, and does not contact the cluster again until the result expires.

@@ -32,6 +32,8 @@ type Groups struct {
 	cut      cow.Table[core.Object, cutShort]
 	ledger   *quota.Ledger
 
+	keepsCuts bool // see KeepCuts
+
 	// These fields are derived from the balances table. Snapshots do not contain them.
 	counters    cow.Index[core.Object, int64]   // the sum of each group's balances
 	orders      cow.Index[sessionGroup, uint64] // balanceKey.order of each session's balance in each group
@@ -78,9 +80,9 @@ type sessionKey core.SessionID
 // Compare orders keys by id.
 func (a sessionKey) Compare(b sessionKey) int { return cmp.Compare(a, b) }
 
-// A cutShort value records that a session ended with unfinished tasks in a group. The record is charged to
-// the client that owned the session. A group has at most one such record, so if several sessions end this
-// way, only the first session's client is charged.
+// A cutShort value records that a session left tasks of a group unfinished. The record is charged to the
+// client that owned the session. A group has at most one such record, so only the first such client is
+// charged.
 type cutShort struct{ owner quota.Client }
 
 // NewGroups returns an empty Groups, in which every counter is zero.
@@ -98,6 +100,10 @@ func NewGroups() Groups {
 // SetLedger sets the ledger that tracks and enforces quotas for wait groups. A copy made by Copy
 // shares the ledger until SetLedger is called on the copy.
 func (g *Groups) SetLedger(l *quota.Ledger) { g.ledger = l }
+
+// KeepCuts makes a group stay cut short until it is deleted. The state machine calls it at version 12. Before
+// that, an Add to a zero counter clears the mark.
+func (g *Groups) KeepCuts() { g.keepsCuts = true }
 
 // Add adds delta to a session's balance in a wait group. A negative delta is subtracted from the
 // session's own balance first, and then from other sessions' balances, oldest first. The age of a
@@ -150,13 +156,13 @@ func (g *Groups) increase(s core.SessionID, group core.Object, n int64, order ui
 	_, positive := g.counters.Get(group)
 	cut, isCut := g.cut.Get(group)
 	freed := int64(0)
-	if isCut && !positive {
+	if isCut && !positive && !g.keepsCuts {
 		freed = 1
 	}
 	if code, limit := g.ledger.AdmitReplacement(quota.WaitGroups, 1, cut.owner, freed); code != 0 {
 		return limit
 	}
-	if !positive {
+	if freed > 0 {
 		g.Delete(group) // the group is being reused, so remove its cutShort record
 	}
 	if _, taken := g.balances.Put(balanceKey{group, order}, balance{s, n}); taken {
@@ -230,13 +236,19 @@ func (g *Groups) Leave(s core.SessionID) []core.Object {
 	groups := make([]core.Object, 0, len(keys))
 	for _, key := range keys {
 		g.decrease(key, MaxCount)
-		if !g.isCutShort(key.group) {
-			g.cut.Put(key.group, cutShort{g.ledger.ClientOf(s)})
-			g.ledger.AddFor(s, quota.WaitGroups, 1)
-		}
+		g.Cut(s, key.group)
 		groups = append(groups, key.group)
 	}
 	return groups
+}
+
+// Cut marks a group as "cut short" on behalf of a session. It ignores the quota, because lost work must always
+// be recorded.
+func (g *Groups) Cut(s core.SessionID, group core.Object) {
+	if !g.isCutShort(group) {
+		g.cut.Put(group, cutShort{g.ledger.ClientOf(s)})
+		g.ledger.AddFor(s, quota.WaitGroups, 1)
+	}
 }
 
 // Admit returns code 0 if the arm is a valid Wait. Otherwise it returns an error code and the limit

@@ -41,6 +41,10 @@ const CodecDiffers = -2
 // the data that it returned (rule B10).
 const DataDropped = -4
 
+// SessionRevoked is the Value of an Over result when the call was cancelled because its session was
+// revoked (rule A6).
+const SessionRevoked = -5
+
 // DeadLetterUnfit is the Value of a Mismatch result when a retry policy names a dead-letter channel
 // that cannot be used.
 const DeadLetterUnfit = -3

@@ -70,4 +70,8 @@ const (
 
 	// VersionOfRawCertificates changes no result. It tells a follower that any leader maps forwarded certificate names to principals.
 	VersionOfRawCertificates = 11
+
+	VersionOfLastingCuts  = 12 // a wait group stays cut short until it is deleted; adds Op.Unfinished (rule E4)
+	VersionOfExactRetries = 12 // a request ID identifies one call for at least a TTL (rule B6)
+	VersionOfRevokedWaits = 12 // a revoked session without a stream acquires nothing (rule A6)
 )

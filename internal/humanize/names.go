@@ -95,7 +95,7 @@ func Role(o *coordv1.FoundObject) string {
 // Ending returns how a hold ended, and the reason if its holder did not end it.
 func Ending(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
 	if kind == coordv1.Kind_KIND_WAIT_GROUP {
-		return "cut short", "its session ended with unfinished tasks"
+		return "cut short", "it left tasks unfinished"
 	}
 	switch r {
 	case coordv1.EndReason_END_REASON_RELEASED:

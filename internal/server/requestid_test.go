@@ -8,6 +8,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/server/capacity"
 )
 
@@ -54,6 +55,69 @@ func TestReusedRequestID(t *testing.T) {
 				t.Errorf("retry: %v", err)
 			}
 		}
+	})
+}
+
+// A completed call's ID does not report success for other names, counts or data. Options may differ in a retry.
+func TestReusedIDOfCompletedCall(t *testing.T) {
+	type calls struct{ first, retry, other string }
+	const send, acquire = `Send capacity:9 `, `Acquire name:"s" limit:4 `
+	runEach(t, map[string]calls{
+		"channel": {send + `name:"a"`, send + `name:"a" try:true`, send + `name:"b"`},
+		"element": {send + `name:"a" element:"1" delay{seconds:9}`, send + `name:"a" element:"1" delay{seconds:8}`, send + `name:"a" element:"2"`},
+		"batch":   {`SendAll name:"a" capacity:9 elements:"1"`, `SendAll name:"a" capacity:9 elements:"1"`, `SendAll name:"a" capacity:9 elements:["1", "2"]`},
+		"permits": {acquire + `count:1 note:"n"`, acquire + `count:1 wait_limit{seconds:1} site:"a.py:1"`, acquire + `count:4`},
+		"mode":    {`Lock names:"a" shared:true`, `Lock names:"a" shared:true try:true`, `Lock names:"a"`},
+		"value":   {`Campaign name:"a" value:"1"`, `Campaign name:"a" value:"1"`, `Campaign name:"a" value:"2"`},
+		"delta":   {`Add name:"a" delta:1`, `Add name:"a" delta:1`, `Add name:"a" delta:-1`},
+		"method":  {`Add name:"a" delta:1`, `Add name:"a" delta:1`, `Signal name:"a"`},
+		"map": {`Update op{name:"m" verb:MAP_VERB_STORE key:"k" value:"1"}`, `Update op{name:"m" verb:MAP_VERB_STORE key:"k" value:"1"}`,
+			`Update op{name:"m" verb:MAP_VERB_STORE key:"k" value:"2"}`},
+	}, func(t *testing.T, c calls) {
+		n := startLeader(t)
+		n.useLatestVersion()
+		s := newScript(t, n.conn)
+		s.do(c.first + ` request_id:"1"`)
+		s.refused(c.other+` request_id:"1"`, "INVALID", reusedID)
+		s.do(c.retry + ` request_id:"1"`)
+	})
+}
+
+// A retry is not executed again after its result has been discarded, even if it was cancelled in between.
+func TestRetryInBusySession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startLeader(t)
+		n.useLatestVersion()
+		s := newScript(t, n.conn)
+		const add = `Add request_id:"payment" name:"g" delta:1`
+		s.do(add)
+		for range 2 * session.MaxEndedRequests {
+			s.do(`Signal name:"c"`)
+		}
+		s.refused(add, "CALL_OVER", "no longer has its result")
+		s.do(`CancelCall request_id:"payment"`)
+		s.refused(add, "CALL_OVER", "no longer has its result")
+		s.want(`Add name:"g" delta:0`, `count:1`)
+	})
+}
+
+// The client of a revoked session is not given a lock before it learns of the revocation.
+func TestRevokedWaiterIsNotGranted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startLeader(t)
+		n.useLatestVersion()
+		holder, revoked := newScript(t, n.conn), newScript(t, n.conn)
+		holder.do(`Lock request_id:"1" names:"x"`)
+		revoked.do(`Lock names:"own"`)
+		waiting := revoked.start(`Lock request_id:"w" names:"x"`)
+		synctest.Wait()
+		holder.do(fmt.Sprint(`RevokeSession session_id:`, revoked.lease.GetSessionId()))
+		holder.do(`Unlock request_id:"1"`)
+		wantReason(t, <-waiting, coordv1.Reason_REASON_SESSION_OVER)
+		revoked.refused(`Lock request_id:"w" names:"x"`, "SESSION_OVER", "revoked")
+		revoked.refused(`Lock names:"x"`, "SESSION_OVER", "revoked")
+		revoked.do(`Send name:"results" capacity:1`) // it can still finish its work
+		n.wantCounts(1, 0)
 	})
 }
 

@@ -133,7 +133,7 @@ func TestRestoreNewerBackup(t *testing.T) {
 		n := startNewCluster(t)
 		before := n.replica.State().Index
 		newer := rewriteBackup(t, file, func(_ *backup.Header, content []byte) []byte {
-			return slices.Concat([]byte("coordd snapshot 99\n"), content[len("coordd snapshot 9\n"):])
+			return slices.Concat([]byte("coordd snapshot 99\n"), content[len("coordd snapshot 10\n"):])
 		})
 		_, err := restoreBackup(t.Context(), n.conn, newer)
 		wantReason(t, err, coordv1.Reason_REASON_UNFIT)

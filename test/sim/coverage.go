@@ -68,6 +68,7 @@ const (
 	reachedEndFirst
 	reachedTooLate
 	reachedForgotten
+	reachedForgottenRefused
 	reachedCallerLost
 	reachedCallerRevoked
 	reachedCallerCrash
@@ -221,6 +222,7 @@ var situationNames = [numSituations]string{ //nolint:gochecknoglobals // a table
 	reachedEndFirst:             "End overtook its unary call",
 	reachedTooLate:              "unary call refused after its End",
 	reachedForgotten:            "forgotten request id used for a new call",
+	reachedForgottenRefused:     "forgotten request id refused",
 	reachedCallerLost:           "unary session lost with open calls",
 	reachedCallerRevoked:        "unary session revoked",
 	reachedCallerCrash:          "caller died",

@@ -68,7 +68,8 @@ type requestState struct {
 	key       core.ID     // its seq exists only in the model
 	op        *machine.Op // from the last retry
 	ended     bool
-	endNumber int // numEndedRequests when it ended
+	endNumber int        // numEndedRequests when it ended
+	keptUntil core.Clock // until then, the request must not run again
 }
 
 // A waiter is a call that waits.

@@ -216,7 +216,7 @@ func (m *logModel) readCall(w *world, c *machine.Call) {
 			w.coverage.hit(reachedEndFirst)
 		}
 		if m.holds[q.key] != nil || first {
-			s.endRequest(q)
+			m.endRequest(s, q)
 		}
 		m.endCall(w, q.key, c.Op.Unused)
 		return
@@ -239,7 +239,10 @@ func (m *logModel) readCall(w *world, c *machine.Call) {
 }
 
 // endRequest records that a request has ended.
-func (s *sessionState) endRequest(q *requestState) {
+func (m *logModel) endRequest(s *sessionState, q *requestState) {
+	if !q.ended && m.version >= core.VersionOfExactRetries {
+		q.keptUntil = m.clock + core.Clock(s.ttl)
+	}
 	if !q.ended {
 		s.numEndedRequests++
 		q.ended, q.endNumber = true, s.numEndedRequests
@@ -247,7 +250,7 @@ func (s *sessionState) endRequest(q *requestState) {
 }
 
 // requestKey records the answer to a request, and returns the key of the request. A request whose result
-// the cluster has forgotten may be granted again, as a new call.
+// the cluster has forgotten may be granted again, as a new call, once a TTL has passed.
 func (m *logModel) requestKey(w *world, e *machine.Event) core.ID {
 	s := m.sessions[e.Session]
 	q := s.requests[e.Request]
@@ -258,11 +261,14 @@ func (m *logModel) requestKey(w *world, e *machine.Event) core.ID {
 	switch {
 	case e.Code == core.Granted:
 		if forgotten := q.ended && s.numEndedRequests-q.endNumber >= session.MaxEndedRequests*3/4; forgotten && m.waits[q.key] == nil {
+			if m.clock <= q.keptUntil {
+				w.failf("twice: request %q of session %v runs again within one TTL", e.Request, e.Session)
+			}
 			q.ended = false
 			m.addWait(&waiter{id: q.key, wait: &q.op.Wait, cameStep: m.step})
 		}
 	case e.Code != core.Recalled:
-		s.endRequest(q)
+		m.endRequest(s, q)
 	}
 	return q.key
 }

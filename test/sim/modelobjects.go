@@ -92,7 +92,7 @@ func (m *logModel) checkAdd(w *world, on *objectState, s core.SessionID, n int64
 	case n > 0 && own >= 0:
 		g.balances[own].n += n
 	case n > 0:
-		g.cut = g.cut && len(g.balances) > 0
+		g.cut = g.cut && (len(g.balances) > 0 || m.version >= core.VersionOfLastingCuts)
 		g.balances = append(g.balances, balance{s, n})
 	case -n > g.count() && !g.cut:
 		w.failf("group: a Done subtracts %d from %s, whose counter is %d", -n, on.on.Name, g.count())

@@ -79,7 +79,7 @@ func (m *logModel) takeHold(w *world, s *sessionState, h *holdState) {
 	m.taken[h.key] = true
 	for _, q := range s.requests {
 		if q.key == h.key {
-			s.endRequest(q)
+			m.endRequest(s, q)
 		}
 	}
 }

@@ -24,6 +24,7 @@ type unaryCall struct {
 	tries        int
 	changedHold  *unaryCall       // the hold that this call changes, or nil
 	onAnswer     func(unaryReply) // handles the answer instead of granted and finish, unless nil
+	expected     machine.Refusal  // a refusal that onAnswer handles
 
 	// These fields belong to the hold of the call, as in streamCall.
 	arms           []core.Arm
@@ -79,7 +80,7 @@ func (u *unaryCall) handleAnswer(r unaryReply) {
 	}
 	switch {
 	case !u.inCurrentSession() || u.endRequested || u.state == stateOver:
-	case r.refusal != 0:
+	case r.refusal != 0 && r.refusal != u.expected:
 		u.refused(r.refusal)
 	case u.onAnswer != nil:
 		u.onAnswer(r)
@@ -89,6 +90,8 @@ func (u *unaryCall) handleAnswer(r unaryReply) {
 		}
 	case r.code == core.Granted:
 		u.granted(r)
+	case r.code == core.Over && r.value == core.SessionRevoked:
+		u.refused(machine.RefusedRevoked)
 	case u.state == stateWaiting:
 		u.finish(r)
 	}
@@ -96,7 +99,7 @@ func (u *unaryCall) handleAnswer(r unaryReply) {
 
 func (u *unaryCall) refused(why machine.Refusal) {
 	switch why {
-	case machine.RefusedOver, machine.RefusedRevoked:
+	case machine.RefusedOver, machine.RefusedRevoked, machine.RefusedForgottenID:
 		u.caller.loseSession("the cluster refuses a call")
 	default:
 		u.caller.w.failf("outcome: %v gets refusal %d", u, why)
@@ -300,7 +303,7 @@ func (u *unaryCall) String() string {
 }
 
 // reuseForgottenID makes so many calls that the cluster forgets the first one. After that, a call with the
-// same request id must count as a new call.
+// same request id is refused or counts as a new call. The model checks that the latter does not happen too early.
 func (c *caller) reuseForgottenID() {
 	if c.session == 0 {
 		return
@@ -310,11 +313,14 @@ func (c *caller) reuseForgottenID() {
 	const name = "reused"
 	var first core.Token
 	lock := func(then func(core.Token)) {
-		call := &unaryCall{requestID: name, request: wait}
+		call := &unaryCall{requestID: name, request: wait, expected: machine.RefusedForgottenID}
 		call.onAnswer = func(r unaryReply) {
 			switch call.close(); {
 			case r.code == core.Granted:
 				then(r.token)
+			case first != 0 && r.refusal != 0:
+				c.w.coverage.hit(reachedForgottenRefused)
+			case r.code == core.Over && r.value == core.SessionRevoked:
 			case first != 0 && (r.code == core.Over || r.code == core.Done):
 				// A late message of the forgotten call arrived first, and took the request id.
 			case r.code == core.Revoked && c.w.model.isTakenAway(call): // rule A9
@@ -340,12 +346,13 @@ func (c *caller) reuseForgottenID() {
 	})
 }
 
-// endAndRepeat ends a call and then repeats it: the cluster must answer that it is over.
+// endAndRepeat ends a call and then repeats it: the cluster must answer that it is over, or that the
+// repetition is a different call.
 func (c *caller) endAndRepeat(name string, then func()) {
-	repeated := &unaryCall{requestID: name, request: &request{opType: machine.OpNoop}}
+	repeated := &unaryCall{requestID: name, request: &request{opType: machine.OpNoop}, expected: machine.RefusedReusedID}
 	repeated.onAnswer = func(r unaryReply) {
 		switch repeated.close(); {
-		case r.code == core.Over:
+		case r.code == core.Over, r.refusal != 0:
 			then()
 		case r.code == core.Revoked && c.w.model.isTakenAway(repeated): // rule A9
 		case r.code == core.Granted:

@@ -182,7 +182,7 @@ const (
 	ChangeType_CHANGE_TYPE_DELETED ChangeType = 7
 	// A channel was closed.
 	ChangeType_CHANGE_TYPE_CLOSED ChangeType = 8
-	// A session ended without calling Done, so the wait group was marked as "cut short".
+	// A session left tasks unfinished, so the wait group was marked as "cut short".
 	ChangeType_CHANGE_TYPE_CUT ChangeType = 9
 	// An object's stored state was deleted, or the result of a Once expired.
 	ChangeType_CHANGE_TYPE_REMOVED ChangeType = 10

@@ -35,11 +35,11 @@ const (
 // even if its options differ. If the original call is still waiting, the retry waits too.
 // However, a retry that sets `try` returns BUSY and leaves the original call waiting.
 //
-// While the original call is waiting or has a hold, a retry must name the same objects in the same
-// mode. Otherwise it fails with INVALID, and the original call is unaffected.
+// A retry must repeat the original call's method, names, modes, counts and data. Otherwise it fails
+// with INVALID, and the original call is unaffected.
 //
-// The cluster remembers each session's last 128 completed calls. It remembers fewer calls if their
-// results total more than 4 MiB.
+// The cluster keeps the results of each session's last 128 completed calls. It remembers the IDs of
+// earlier calls for at least one TTL, and answers their retries with CALL_OVER.
 //
 // The cluster also remembers rejections, so retrying a rejected call with the same ID returns the same
 // error. To make a new attempt, use a new ID.
@@ -105,11 +105,11 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // even if its options differ. If the original call is still waiting, the retry waits too.
 // However, a retry that sets `try` returns BUSY and leaves the original call waiting.
 //
-// While the original call is waiting or has a hold, a retry must name the same objects in the same
-// mode. Otherwise it fails with INVALID, and the original call is unaffected.
+// A retry must repeat the original call's method, names, modes, counts and data. Otherwise it fails
+// with INVALID, and the original call is unaffected.
 //
-// The cluster remembers each session's last 128 completed calls. It remembers fewer calls if their
-// results total more than 4 MiB.
+// The cluster keeps the results of each session's last 128 completed calls. It remembers the IDs of
+// earlier calls for at least one TTL, and answers their retries with CALL_OVER.
 //
 // The cluster also remembers rejections, so retrying a rejected call with the same ID returns the same
 // error. To make a new attempt, use a new ID.

@@ -3150,9 +3150,12 @@ func (x *Transfer) GetToSessionId() uint64 {
 // The cluster records which session added each task. A negative delta completes this session's tasks
 // first, and then the oldest tasks of other sessions.
 type Add struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Delta         int64                  `protobuf:"zigzag64,2,opt,name=delta,proto3" json:"delta,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Delta int64                  `protobuf:"zigzag64,2,opt,name=delta,proto3" json:"delta,omitempty"`
+	// The subtracted tasks were not finished, so mark the group as "cut short". Ignored unless delta is
+	// negative, and before cluster version 12.
+	Unfinished    bool `protobuf:"varint,3,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3199,6 +3202,13 @@ func (x *Add) GetDelta() int64 {
 		return x.Delta
 	}
 	return 0
+}
+
+func (x *Add) GetUnfinished() bool {
+	if x != nil {
+		return x.Unfinished
+	}
+	return false
 }
 
 // Complete stores the function's result in a Once and releases the Once. It returns NOT_FOUND if the
@@ -6347,10 +6357,13 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"F\n" +
 	"\bTransfer\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\x04R\x06target\x12\"\n" +
-	"\rto_session_id\x18\x02 \x01(\x04R\vtoSessionId\"/\n" +
+	"\rto_session_id\x18\x02 \x01(\x04R\vtoSessionId\"O\n" +
 	"\x03Add\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05delta\x18\x02 \x01(\x12R\x05delta\"\x8e\x01\n" +
+	"\x05delta\x18\x02 \x01(\x12R\x05delta\x12\x1e\n" +
+	"\n" +
+	"unfinished\x18\x03 \x01(\bR\n" +
+	"unfinished\"\x8e\x01\n" +
 	"\bComplete\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x16\n" +
 	"\x06result\x18\x02 \x01(\fR\x06result\x12#\n" +

@@ -33,8 +33,8 @@ const (
 // If a session ends before its tasks are done, the cluster subtracts those tasks from the counter and
 // marks the group as "cut short". When the counter then reaches zero, Wait fails with CUT_SHORT.
 //
-// The mark is cleared when the group is deleted or when Add starts a new round of tasks. A late call
-// to Wait could therefore miss the failure. To avoid this, use a different group name for each round.
+// The mark stays until ObjectService.DeleteObject deletes the group, which requires only the acquire
+// permission. Before cluster version 12, an Add to a zero counter also clears it.
 type WaitGroupServiceClient interface {
 	// Add adds delta to the counter. A delta of -1 is equivalent to Done. If the sum is negative, the
 	// call fails with INVALID. The error reports the current counter under the metadata key "value". In
@@ -85,8 +85,8 @@ func (c *waitGroupServiceClient) Wait(ctx context.Context, in *WaitRequest, opts
 // If a session ends before its tasks are done, the cluster subtracts those tasks from the counter and
 // marks the group as "cut short". When the counter then reaches zero, Wait fails with CUT_SHORT.
 //
-// The mark is cleared when the group is deleted or when Add starts a new round of tasks. A late call
-// to Wait could therefore miss the failure. To avoid this, use a different group name for each round.
+// The mark stays until ObjectService.DeleteObject deletes the group, which requires only the acquire
+// permission. Before cluster version 12, an Add to a zero counter also clears it.
 type WaitGroupServiceServer interface {
 	// Add adds delta to the counter. A delta of -1 is equivalent to Done. If the sum is negative, the
 	// call fails with INVALID. The error reports the current counter under the metadata key "value". In

@@ -187,20 +187,21 @@ func (v *HashReport) Majority() (hash uint64, ok bool) {
 
 // An Op is a single call in a session.
 type Op struct {
-	Seq       core.Seq
-	Type      OpType
-	Unused    bool           // for OpEnd: the program never saw Target's grant
-	Permanent bool           // for OpNack: dead-letter the element without further attempts
-	Wait      Wait           // for OpWait and OpCondWait
-	Target    core.Seq       // the call whose wait or hold the op applies to
-	N         int64          // meaning depends on Type
-	On        core.Object    // the object that the op applies to, unless it targets a hold
-	Value     string         // for OpProclaim: the new value; for OpComplete: the result; see also OpNack and OpRedrive
-	Codec     string         // for OpClose and OpSetPolicy
-	NewLeader core.SessionID // for OpTransfer: the session of the new leader
-	MapOp     *table.Op      // for OpMap
-	KeyOp     *keyop.Op      // for OpKey
-	Batch     *Batch         // for OpSendAll
+	Seq        core.Seq
+	Type       OpType
+	Unused     bool           // for OpEnd: the program never saw Target's grant
+	Permanent  bool           // for OpNack: dead-letter the element without further attempts
+	Unfinished bool           // for OpAdd with a negative N: also cut the group short
+	Wait       Wait           // for OpWait and OpCondWait
+	Target     core.Seq       // the call whose wait or hold the op applies to
+	N          int64          // meaning depends on Type
+	On         core.Object    // the object that the op applies to, unless it targets a hold
+	Value      string         // for OpProclaim: the new value; for OpComplete: the result; see also OpNack and OpRedrive
+	Codec      string         // for OpClose and OpSetPolicy
+	NewLeader  core.SessionID // for OpTransfer: the session of the new leader
+	MapOp      *table.Op      // for OpMap
+	KeyOp      *keyop.Op      // for OpKey
+	Batch      *Batch         // for OpSendAll
 
 	LimiterOp   *LimiterOp        // for OpLimiter
 	Policy      *core.RetryPolicy // for OpSetPolicy
@@ -241,6 +242,8 @@ const (
 	OpKey // take, extend, read or free keys of a Redis client
 
 	OpSendAll // send as many elements of Batch as possible without waiting
+
+	lastOp = OpType(iota) // keep this at the end
 )
 
 // A Wait is a request to acquire one or more objects (rules D1 to D6).

@@ -33,7 +33,7 @@
 //	revoke.go               revoking a single hold
 //	timers.go               objects that change over time
 //	quotas.go, cleanup.go   per-client usage and operator cleanups; idle.go deletes unused objects
-//	sessions.go, unary.go   sessions with and without a stream
+//	sessions.go, unary*.go  sessions with and without a stream
 //	semaphores.go, maps.go  ops specific to one kind of object; see also channels.go, retries.go,
 //	                        sendall.go, conds.go, elections.go, latches.go and limiters.go
 //	keyplan.go, keys.go     planning and executing ops on Redis keys
@@ -94,10 +94,10 @@
 // its current lease. If Revoke.Now is set, the session ends immediately instead. The client might then
 // believe for some time that it still has its holds, and only fencing tokens protect the data.
 //
-// A client without a stream is not notified immediately when its session is revoked, so it might
-// finish its work and then try to reuse the session. To prevent this, the state machine checks whether
-// the revoked session still has any holds or waiting calls. If it has none, its new Wait ops are
-// rejected.
+// A client without a stream learns of a revocation only at its next renewal, so it must not be given
+// new work. From version 12, the state machine cancels the session's calls that are waiting for a hold,
+// and rejects new ones. Its other Wait ops, such as sends, are rejected once it has no holds or waiting
+// calls left.
 //
 // A7. A TTL is between 500 ms and 24 h, and defaults to 10 s. A hold survives an outage of up to 57%
 // of the TTL. This is less than the full TTL for two reasons. The last renewal might already be TTL/3

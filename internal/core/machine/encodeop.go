@@ -9,14 +9,14 @@ import (
 )
 
 // flagOption is set in an op's encoded type if the op has an optional field. For OpEnd, it means
-// Unused. For OpComplete, it means that Keep follows. For other ops, it means that IdleTimeout
-// follows.
+// Unused, and for OpAdd, Unfinished. For OpComplete, it means that Keep follows. For other ops, it
+// means that IdleTimeout follows.
 const flagOption = 1 << 6
 
 func appendOp(b []byte, op *Op) []byte {
 	b = wire.AppendUint(b, op.Seq)
 	switch {
-	case op.Type == OpEnd && op.Unused:
+	case op.Type == OpEnd && op.Unused, op.Type == OpAdd && op.Unfinished:
 		b = wire.AppendUint(b, op.Type|flagOption)
 	case op.Type == OpComplete && op.Keep != 0:
 		b = wire.AppendInt(wire.AppendUint(b, op.Type|flagOption), op.Keep)
@@ -130,6 +130,8 @@ func decodeOp(d *wire.Decoder, op *Op) {
 	switch op.Type = OpType(d.Uint(255)); op.Type {
 	case OpEnd | flagOption:
 		op.Type, op.Unused = OpEnd, true
+	case OpAdd | flagOption:
+		op.Type, op.Unfinished = OpAdd, true
 	case OpComplete | flagOption:
 		if op.Type, op.Keep = OpComplete, d.Int(); op.Keep == 0 {
 			d.Fail("an op without the time that it announces")

@@ -77,16 +77,18 @@ const (
 type Refusal uint8
 
 const (
-	RefusedOver     Refusal = iota + 1 // the session has ended or never existed
-	RefusedNotYours                    // the secret or the client instance is wrong
-	RefusedOldEpoch                    // the session has a newer stream
-	RefusedGap                         // the stream skipped a seq
-	RefusedInvalid                     // an argument is invalid
-	RefusedLimit                       // there are too many sessions; Data is the encoded quota.Usage
-	RefusedRevoked                     // an operator has revoked the session
-	RefusedUnready                     // the cluster has not been bootstrapped
-	RefusedRestored                    // the cluster was restored, and old leases may not have expired yet
-	RefusedReusedID                    // a different call with the same request ID is waiting or has a hold
+	RefusedOver        Refusal = iota + 1 // the session has ended or never existed
+	RefusedNotYours                       // the secret or the client instance is wrong
+	RefusedOldEpoch                       // the session has a newer stream
+	RefusedGap                            // the stream skipped a seq
+	RefusedInvalid                        // an argument is invalid
+	RefusedLimit                          // there are too many sessions; Data is the encoded quota.Usage
+	RefusedRevoked                        // an operator has revoked the session
+	RefusedUnready                        // the cluster has not been bootstrapped
+	RefusedRestored                       // the cluster was restored, and old leases may not have expired yet
+	RefusedReusedID                       // the request ID belongs to a different call
+	RefusedForgottenID                    // the call with this request ID has ended, and its result was discarded
+	RefusedTooManyIDs                     // the session cannot remember another request ID yet
 )
 
 // A Change records something that happened to an object. All nodes record the same changes with the

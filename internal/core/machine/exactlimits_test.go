@@ -211,10 +211,21 @@ func TestFullClusterAllowsCallsThatAddNothing(t *testing.T) {
 	},
 		limitCase{"overwrite", tableOp(table.Store, "k", "new"), core.Limit, core.Done},
 		limitCase{"grow", tableOp(table.Store, "k", "longer"), core.Limit, core.Limit},
-		limitCase{"restart a wait group", addOp("g", 1), core.Limit, core.Done},
 		limitCase{"unnumbered permits", permitsOp("s", core.MaxSlots+1, 1<<20), core.Limit, core.Granted},
 		limitCase{"numbered permits", permitsOp("s", core.MaxSlots, 1<<20), core.Limit, core.Limit},
 	)
+}
+
+// An Add to a group that was cut short needs no space only in the versions in which it replaces the mark.
+func TestAddToCutGroupInFullCluster(t *testing.T) {
+	for version, want := range map[uint64]core.Code{9: core.Limit, 10: core.Done, 11: core.Done, machine.Version: core.Limit} {
+		r, a, b := newTeamsAt(t, version)
+		r.frame(b, addOp("g", 1), machine.Op{Type: machine.OpLeave})
+		r.apply(0, &machine.SetQuota{Client: quota.Cluster, Quota: quota.Quota{Limits: quota.Amounts{quota.WaitGroups: 1}}})
+		if got := r.ownCode(a, addOp("g", 1)); got != want {
+			t.Errorf("version %d: code %d, want %d", version, got, want)
+		}
+	}
 }
 
 func TestOnceOverdraftIsBounded(t *testing.T) {

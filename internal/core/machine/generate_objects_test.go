@@ -48,6 +48,7 @@ func (h *history) drawLatchOp(s core.SessionID, seq, target core.Seq) machine.Op
 	switch n := h.intn(20); {
 	case n < 11:
 		op.Type, op.On, op.N = machine.OpAdd, h.drawObject(core.WaitGroup), h.drawDelta()
+		op.Unfinished = h.model.version >= 12 && h.intn(8) == 0
 		if h.intn(2) == 0 {
 			op.On.Name = "a"
 		}

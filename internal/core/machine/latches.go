@@ -3,13 +3,15 @@ package machine
 import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
+	"coordd.dev/latch"
 )
 
 // This file implements the ops on wait groups and onces.
 
 // addToWaitGroup adds delta to a wait group's counter. Because a negative delta frees resources, such a call has a
-// higher limit on the session's open calls: twice MaxOpenCalls.
-func (m *Machine) addToWaitGroup(id core.ID, on core.Object, delta int64) {
+// higher limit on the session's open calls: twice MaxOpenCalls. If unfinished is true, subtracting tasks also cuts the
+// group short.
+func (m *Machine) addToWaitGroup(id core.ID, on core.Object, delta int64, unfinished bool) {
 	limit := m.maxCallsForResult()
 	if delta < 0 {
 		limit = 2 * session.MaxOpenCalls
@@ -21,6 +23,10 @@ func (m *Machine) addToWaitGroup(id core.ID, on core.Object, delta int64) {
 	if code != core.Done {
 		m.answer(id, code, count)
 		return
+	}
+	if unfinished && delta < 0 {
+		m.waitGroups.Cut(id.Session, on)
+		m.addChange(ChangeCutShort, core.ID{Session: id.Session}, core.Arm{On: on, N: -max(delta, -latch.MaxCount)})
 	}
 	if count == 0 {
 		m.markRunnable(on, core.SideNone)

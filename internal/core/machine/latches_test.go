@@ -94,6 +94,19 @@ func machineWithLatches() *machine.Machine {
 }
 
 // An old snapshot with wait groups and onces can be read, and has the same hash.
+// A group from an older backup follows the rules of the cluster that it is restored into.
+func TestRestoredGroupStaysCutShort(t *testing.T) {
+	old := newHarnessAt(t, core.VersionOfLastingCuts-1)
+	old.frame(old.open(1, machine.MinTTL), addOp("g", 1))
+	r := &harness{tb: t, machine: restoredCluster("new", machine.Version, writeSnapshot(t, old.machine)), index: 2}
+	r.apply(0, &machine.SkipRestoreWait{})
+	s := r.openUnary()
+	r.outcome(s, "add", addOp("g", 1))
+	if got := r.machine.Traits(groupOf("g")).State; got != core.WaitGroupCutShort {
+		t.Errorf("the group has state %d after an Add", got)
+	}
+}
+
 func TestGoldenLatches(t *testing.T) {
 	old, _ := checkGoldenFile(t, "snapshot-3-latches", machineWithLatches())
 	for on, want := range map[core.Object]core.Properties{

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -27,13 +28,17 @@ func Restore(r io.Reader) (*Machine, error) {
 
 func restore(r *bufio.Reader) (*Machine, error) {
 	in := &chunkReader{r: r, sum: xxhash.New()}
-	head := make([]byte, len(magic3))
-	if err := in.readFull(head); err != nil {
+	head, err := r.Peek(len(magic10)) // every snapshot is longer than the longest first line
+	if err != nil {
 		return nil, err
 	}
-	version := slices.Index([]string{magic1, magic2, magic3, magic4, magic5, magic6, magic7, magic8, magic9}, string(head)) + 1
+	head = head[:cmp.Or(bytes.IndexByte(head, '\n')+1, len(head))]
+	version := slices.Index([]string{magic1, magic2, magic3, magic4, magic5, magic6, magic7, magic8, magic9, magic10}, string(head)) + 1
 	if version == 0 {
 		return nil, cmp.Or(CheckFormat(head), errors.New("the first line is not that of a snapshot"))
+	}
+	if err := in.readFull(make([]byte, len(head))); err != nil {
+		return nil, err
 	}
 	m := New()
 	if err := m.load(in.chunk, version); err != nil {
@@ -121,6 +126,9 @@ func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
 		}
 	}
 	if err := m.loadFormat9(take, version); err != nil {
+		return err
+	}
+	if err := m.loadFormat10(take, version); err != nil {
 		return err
 	}
 	if err := m.derive(); err != nil {
@@ -322,6 +330,20 @@ func (m *Machine) loadFormat9(take func() (*wire.Decoder, error), format int) er
 		if err := m.sessions.RestoreData(take); err != nil {
 			return fmt.Errorf("data of results: %w", err)
 		}
+	}
+	return nil
+}
+
+// loadFormat10 reads what saveFormat10 emitted.
+func (m *Machine) loadFormat10(take func() (*wire.Decoder, error), format int) error {
+	switch {
+	case (format >= 10) != (m.version >= core.VersionOfExactRetries):
+		return fmt.Errorf("version %d of the machine does not have format %d", m.version, format)
+	case format < 10:
+		return nil
+	}
+	if err := m.sessions.RestoreUsedIDs(take); err != nil {
+		return fmt.Errorf("used request IDs: %w", err)
 	}
 	return nil
 }

@@ -102,6 +102,7 @@ type Machine struct {
 	changed   []core.Object               // objects that serveRunnable must clean up; see markChanged
 	shortened []waitqueue.Group           // groups that have lost a waiter
 	searched  int                         // edges followed by deadlock searches
+	digested  []byte                      // the encoding of the last call that digestOf hashed
 
 	// These caches never affect results and are never iterated over.
 	uncheckedArms map[core.ID][]int             // arms still to check in each large LockAll; see blocked.go
@@ -183,6 +184,7 @@ func (m *Machine) Apply(index uint64, increment int64, commands []Command) ([]an
 		}
 	}
 	m.sessions.TrimData()
+	m.sessions.ExpireUsedIDs(m.clock)
 	m.releases, m.resumed, m.changed = nil, nil, reuse(m.changed)
 	return results, m.events
 }

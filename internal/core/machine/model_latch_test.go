@@ -186,6 +186,13 @@ func (m *model) add(s *modelSession, op *machine.Op) {
 	for ; n < 0 && m.count(op.On) > 0; n++ {
 		m.settleOne(s, op.On)
 	}
+	if op.Unfinished && op.N < 0 {
+		m.reached["unfinished tasks"]++
+		if !m.isCut(op.On) {
+			m.cutGroups[op.On] = s.client
+		}
+		m.addChange(&modelCall{s: s}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeCutShort, N: -max(op.N, -most)})
+	}
 	m.reachedUnary(s, "unary added")
 	m.answerAndStore(s, op.Seq, core.Done, m.count(op.On))
 }
@@ -193,7 +200,9 @@ func (m *model) add(s *modelSession, op *machine.Op) {
 func (m *model) increase(s *modelSession, on core.Object, n int64) {
 	if m.count(on) == 0 && m.isCut(on) {
 		m.reached["a new round of a cut group"]++
-		m.uncut(on)
+		if m.version < 12 {
+			m.uncut(on)
+		}
 	}
 	m.numAdds++
 	since := m.numAdds

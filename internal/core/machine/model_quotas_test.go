@@ -239,7 +239,7 @@ func (m *model) lacksToAdd(s *modelSession, on core.Object) int64 {
 	if slices.ContainsFunc(m.added, func(a modelAdded) bool { return a.on == on && a.s == s }) {
 		return 0
 	}
-	return m.lacksToReplace(quota.WaitGroups, 1, m.cutGroups[on], int(boolValue(m.isCut(on) && m.count(on) == 0)))
+	return m.lacksToReplace(quota.WaitGroups, 1, m.cutGroups[on], int(boolValue(m.version < 12 && m.isCut(on) && m.count(on) == 0)))
 }
 
 func (m *model) lacksToStore(on core.Object, key, value string) int64 {

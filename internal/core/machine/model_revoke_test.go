@@ -49,13 +49,13 @@ func (m *model) revokeCall(c *modelCall, now bool) machine.RevokeHoldResult {
 		out.SessionRevoked = true
 		return out
 	case s.key != nil:
-		s.revoked = true
+		m.markRevoked(s)
 	case now:
 		m.takeHold(c)
 	case s.revoked || c.recalledUntil != 0:
 		m.reached["revoked again"]++
 	case s.unary:
-		s.revoked = true
+		m.markRevoked(s)
 		m.recallHolds(s)
 	default:
 		c.recalledUntil = m.clock + s.ttl
@@ -78,7 +78,8 @@ func (m *model) takeHold(c *modelCall) {
 		m.answerAndStore(c.s, c.seq, core.Revoked, 0)
 		return
 	}
-	c.s.request(c.s.requestID(c.seq)).code, c.s.revoked = core.Revoked, true
+	c.s.request(c.s.requestID(c.seq)).code = core.Revoked
+	m.markRevoked(c.s)
 	m.recallHolds(c.s)
 }
 

@@ -45,7 +45,7 @@ func (m *model) revoke(r *machine.Revoke) {
 		m.endSession(s, machine.EndRevoked)
 		return
 	}
-	if s.revoked = true; s.key == nil {
+	if m.markRevoked(s); s.key == nil {
 		m.recallHolds(s)
 	}
 }
@@ -296,6 +296,7 @@ func (m *model) endRequestOf(s *modelSession, seq core.Seq, result modelResult) 
 		s.ended = s.ended[1:]
 		s.requests = slices.DeleteFunc(s.requests, func(r *modelRequest) bool { return r == oldest })
 		s.forgotten[oldest.id] = true
+		m.rememberID(s, oldest.id)
 		m.reached["request forgotten"]++
 	}
 }
@@ -311,7 +312,7 @@ func (m *model) openUnary(o *machine.Open) {
 	}
 	s := &modelSession{
 		id: core.SessionID(len(m.sessions) + 1), secret: o.Secret, ttl: o.TTL, renewedAt: m.clock, metadata: o.Metadata,
-		unary: true, forgotten: map[string]bool{}, client: m.sessionClient(o.Client),
+		unary: true, forgotten: map[string]bool{}, usedUntil: map[string]int64{}, client: m.sessionClient(o.Client),
 	}
 	m.sessions = append(m.sessions, s)
 	m.record("opened %+v", machine.OpenResult{Session: s.id})
@@ -342,14 +343,23 @@ func (m *model) applyCall(c *machine.Call) {
 	case c.Op.Type == machine.OpEnd && r != nil && r.code == core.Revoked:
 		m.reached["end of a taken request"]++
 		m.record("called %+v", machine.CallResult{Code: core.Revoked})
+	case c.Op.Type == machine.OpEnd && s.usedUntil[c.Request] != 0:
+		m.record("called %+v", machine.CallResult{Code: core.Done})
+	case s.usedUntil[c.Request] != 0:
+		m.reached["forgotten request refused"]++
+		m.record("called %+v", machine.CallResult{Refusal: machine.RefusedForgottenID})
 	case c.Op.Type == machine.OpEnd:
 		m.record("called %+v", machine.CallResult{Code: core.Done})
 		m.endRequest(s, c.Request, r, c.Op.Unused && m.version >= 6)
-	case r != nil && !r.ended && m.version >= 11 && !m.repeats(m.call(s, r.seq), r.wait, c.Op.Wait):
+	case r != nil && r.effect != "" && r.effect != effectOf(c),
+		r != nil && r.effect == "" && !r.ended && m.version >= 11 && !m.repeats(m.call(s, r.seq), r.wait, c.Op.Wait):
 		m.record("called %+v", machine.CallResult{Refusal: machine.RefusedReusedID})
 	case r != nil:
 		m.record("called %+v", machine.CallResult{})
 		m.retryRequest(s, r, c.Op.Wait.Arms)
+	case m.version >= 12 && s.revoked && acquires(c.Op.Wait.Arms):
+		m.reached["acquisition in a revoked session"]++
+		m.record("called %+v", machine.CallResult{Refusal: machine.RefusedRevoked})
 	case c.Op.Type == machine.OpWait && m.version >= 9 && s.revoked && !slices.ContainsFunc(m.calls, func(o *modelCall) bool {
 		return o.s == s && (o.state == parked || o.state == held) && o.delayedUntil == 0
 	}):
@@ -375,6 +385,9 @@ func (m *model) startRequest(s *modelSession, c *machine.Call) {
 	}
 	op.Seq = s.addRequest(c.Request)
 	s.request(c.Request).wait = machine.Wait{Arms: slices.Clone(op.Wait.Arms), Commit: op.Wait.Commit}
+	if m.version >= 12 && op.Type != machine.OpRefuse {
+		s.request(c.Request).effect = effectOf(c)
+	}
 	m.execute(s, &op)
 }
 

@@ -60,14 +60,16 @@ type modelSession struct {
 	requests  []*modelRequest // in the order in which they were asked for the first time
 	ended     []*modelRequest // those that ended, in that order
 	forgotten map[string]bool
+	usedUntil map[string]int64 // the forgotten IDs that are still refused
 }
 
 // A modelRequest is the call of a request id.
 type modelRequest struct {
-	id    string
-	seq   core.Seq
-	wait  machine.Wait
-	ended bool
+	id     string
+	seq    core.Seq
+	wait   machine.Wait
+	effect string // from version 12
+	ended  bool
 	modelResult
 }
 
@@ -282,6 +284,7 @@ func (m *model) apply(index uint64, increment int64, commands []machine.Command)
 		m.serveWaiters()
 	}
 	m.trimData()
+	m.expireUsedIDs()
 	for c := range m.stuckWaits() {
 		m.record("%v/%d waits, but can never proceed", c.s.id, c.seq)
 	}

@@ -102,7 +102,7 @@ func (m *Machine) dispatch(id core.ID, op *Op) {
 	case OpTransfer:
 		m.transfer(id, op.Target, op.NewLeader)
 	case OpAdd:
-		m.addToWaitGroup(id, op.On, op.N)
+		m.addToWaitGroup(id, op.On, op.N, op.Unfinished)
 	case OpComplete:
 		m.completeOnce(id, op.Target, op.Value, op.N, op.Keep)
 	case OpSendAll:
@@ -211,7 +211,7 @@ func (m *Machine) recordEnd(id core.ID, k session.StoredResult) {
 		return
 	}
 	if _, live := m.sessions.Live(id.Session); live {
-		m.sessions.EndRequest(id, k)
+		m.sessions.EndRequest(id, k, m.clock)
 	}
 }
 

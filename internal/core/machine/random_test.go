@@ -36,7 +36,8 @@ var mustReach = slices.Concat(
 	[]string{ // requests
 		"request joined", "request granted again", "request answered again", "request after its end",
 		"end before its request", "end after its request's end", "unary wait cancelled",
-		"request forgotten", "forgotten request repeated", "target forgotten",
+		"request forgotten", "forgotten request repeated", "forgotten request refused", "target forgotten",
+		"wait of a revoked session", "acquisition in a revoked session", "unfinished tasks",
 		"unary proclaimed", "unary left", "unary recalled", "unary lock-delay", "unary ended with a parked call",
 		"call refused 0", "call refused 1", "call refused 2", "call refused 5", "call refused 7", "call refused 10",
 	},

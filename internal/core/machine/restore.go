@@ -353,6 +353,7 @@ func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 	m.limiters.Rebase(from.clock, m.clock)
 	m.takeOverIdleTimers(from, wait)
 	m.useLedger(m.ledger)
+	m.upgradeLedger() // the tables have the rules of the backup's version
 	m.ledger.Recount(m.charges)
 	m.shareClock()
 	m.timers = m.computeTimers()

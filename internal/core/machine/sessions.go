@@ -293,6 +293,9 @@ func (m *Machine) revoke(r *Revoke) core.Code {
 		return core.Done
 	}
 	m.sessions.Revoke(r.Session)
+	if m.version >= core.VersionOfRevokedWaits && m.sessions.Unary(r.Session) {
+		m.cancelAcquisitions(r.Session)
+	}
 	if key == nil { // a Redis client finds out when it next tries to extend its key
 		m.recallHolds(r.Session)
 	}

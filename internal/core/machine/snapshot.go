@@ -27,9 +27,11 @@ const (
 	magic6 = "coordd snapshot 6\n" // adds Machine.sources; used by versions 4 and 5
 	magic7 = "coordd snapshot 7\n" // adds limiters, slots, rounds and withheld elements; used by version 6
 	magic8 = "coordd snapshot 8\n" // adds Redis keys to leases; used by versions 7 and 8
-	magic9 = "coordd snapshot 9\n" // adds record owners, quotas and idle timeouts; used from version 9
+	magic9 = "coordd snapshot 9\n" // adds record owners, quotas and idle timeouts; used by versions 9 to 11
 
-	latestFormat = 9
+	magic10 = "coordd snapshot 10\n" // adds the digests of requests, and used request IDs; used from version 12
+
+	latestFormat = 10
 
 	maxChunk = 16 << 20 // far more than the largest record, a waiter with core.MaxArms arms
 	ioBuffer = 64 << 10
@@ -56,7 +58,7 @@ func (m *Machine) Snapshot() *Snapshot {
 	c.waitGroups, c.onces, c.maps, c.channels = m.waitGroups.Copy(), m.onces.Copy(), m.maps.Copy(), m.channels.Copy()
 	c.limiters, c.timers, c.staged, c.shortened = m.limiters.Copy(), m.timers.copy(), m.staged.copy(), nil
 	c.runnable, c.events, c.releases, c.changed, c.changes = m.runnable.Copy(), nil, nil, nil, nil
-	c.uncheckedArms, c.idle = nil, m.idle.Copy()
+	c.uncheckedArms, c.digested, c.idle = nil, nil, m.idle.Copy()
 	s := &Snapshot{c}
 	s.m.useLedger(m.ledger.Copy())
 	return s
@@ -103,6 +105,8 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	m := &s.m
 	first := magic3
 	switch {
+	case m.version >= core.VersionOfExactRetries:
+		first = magic10
 	case m.version >= core.VersionOfQuotas:
 		first = magic9
 	case m.version >= core.VersionOfKeys:
@@ -125,7 +129,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		emit(wire.AppendUint(nil, m.revision)), m.sessions.SaveRequests(emit),
 		m.waitGroups.Save(emit), m.onces.Save(emit), m.maps.Save(emit), m.channels.Save(emit),
 		m.saveVersion(emit), m.saveRestore(emit), m.saveSources(emit), m.saveFormat7(emit), m.saveRecalls(emit), m.saveFormat9(emit),
-		m.saveResultData(emit),
+		m.saveResultData(emit), m.saveFormat10(emit),
 		emit(binary.LittleEndian.AppendUint64(nil, m.Hash())),
 		buf.Flush(),
 	)
@@ -212,6 +216,14 @@ func (m *Machine) saveResultData(emit func([]byte) error) error {
 		return nil
 	}
 	return m.sessions.SaveData(emit)
+}
+
+// saveFormat10 emits the table that format 10 adds.
+func (m *Machine) saveFormat10(emit func([]byte) error) error {
+	if m.version < core.VersionOfExactRetries {
+		return nil
+	}
+	return m.sessions.SaveUsedIDs(emit)
 }
 
 // A countingWriter counts the bytes written through it.

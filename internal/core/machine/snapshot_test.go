@@ -329,7 +329,7 @@ func TestGoldenSixthSnapshot(t *testing.T) {
 // A snapshot of a later format or version is reported as newer and not as damaged.
 func TestNewerSnapshot(t *testing.T) {
 	text := writeSnapshot(t, restoredCluster("a", machine.Version, nil))
-	for _, first := range []string{"coordd snapshot 10", "coordd snapshot 12"} {
+	for _, first := range []string{"coordd snapshot 11", "coordd snapshot 12"} {
 		later := slices.Concat([]byte(first), text[18:])
 		if _, err := machine.Restore(bytes.NewReader(later)); !errors.Is(err, machine.ErrNewer) {
 			t.Errorf("%q: %v", first, err)
@@ -338,7 +338,7 @@ func TestNewerSnapshot(t *testing.T) {
 			t.Errorf("%q: %v", first, err)
 		}
 	}
-	for _, first := range []string{"coordd snapshot 9\n", "coordd snapshot x\n", "another file", ""} {
+	for _, first := range []string{"coordd snapshot 9\n", "coordd snapshot 10\n", "coordd snapshot x\n", "another file", ""} {
 		if err := machine.CheckFormat([]byte(first)); err != nil {
 			t.Errorf("%q: %v", first, err)
 		}

@@ -280,7 +280,7 @@ func (w *parser) latchOp(verb string, target func() core.Seq) (op machine.Op, ok
 	switch verb {
 	case "add":
 		op.Type, op.On = machine.OpAdd, core.Object{Kind: core.WaitGroup, Name: w.next()}
-		op.N = w.number(w.next())
+		op.N, op.Unfinished = w.number(w.next()), w.flag("unfinished")
 	case "complete":
 		op.Type, op.Target, op.N = machine.OpComplete, target(), 1
 		if w.flag("panic") {

@@ -147,6 +147,7 @@ func codeName(c core.Code) string {
 func refusalName(r machine.Refusal) string {
 	names := [...]string{
 		"none", "over", "not yours", "old epoch", "gap", "invalid", "limit", "revoked", "unready", "restored", "reused id",
+		"forgotten id", "too many ids",
 	}
 	return names[r]
 }

@@ -5,7 +5,6 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/lock"
 )
 
 // In a session without a stream, each call is a separate command, identified by a request id (rule B6).
@@ -55,30 +54,46 @@ func (m *Machine) applyCall(c *Call) CallResult {
 		return CallResult{Code: core.Done}
 	}
 	was, known := m.sessions.Request(c.Session, c.Request)
-	if c.Op.Type == OpEnd {
-		if was.Code == core.Revoked { // the client may not know yet that its hold was revoked
-			return CallResult{Code: core.Revoked}
+	id := core.ID{Session: c.Session, Seq: was.Seq}
+	switch {
+	case !known:
+		return m.applyNewCall(c)
+	case c.Op.Type == OpEnd && was.Code == core.Revoked: // the client may not know yet that its hold was revoked
+		return CallResult{Code: core.Revoked}
+	case c.Op.Type == OpEnd:
+		if m.cancelWait(id) {
+			m.answer(id, core.Over, 0)
+		} else {
+			m.giveUp(id, c.Op.Unused)
 		}
-		m.endRequest(c, was, known)
 		return CallResult{Code: core.Done}
+	case !m.isRetryOf(id, was.Digest, c):
+		return CallResult{Refusal: RefusedReusedID}
 	}
-	if known {
-		id := core.ID{Session: c.Session, Seq: was.Seq}
-		if m.version >= core.VersionOfRetryCheck && !m.isRetryOf(id, &c.Op) {
-			return CallResult{Refusal: RefusedReusedID}
-		}
-		m.answerRequestRetry(id, was, c.Op.Wait.Arms)
-		return CallResult{}
-	}
-	if c.Op.Type == OpWait && m.version >= core.VersionOfIdleRevoked && m.isRevokedAndIdle(c.Session) {
+	m.answerRequestRetry(id, was, c.Op.Wait.Arms)
+	return CallResult{}
+}
+
+// applyNewCall executes a call whose request id has no record.
+func (m *Machine) applyNewCall(c *Call) CallResult {
+	ends, used := c.Op.Type == OpEnd, m.sessions.UsedID(c.Session, c.Request)
+	switch {
+	case used && ends:
+		return CallResult{Code: core.Done}
+	case used:
+		return CallResult{Refusal: RefusedForgottenID}
+	case m.sessions.TooManyUsedIDs(c.Session, ends || c.Target != "" || c.Op.Type == OpAdd && c.Op.N < 0):
+		return CallResult{Refusal: RefusedTooManyIDs}
+	case ends: // the End may have overtaken its call on another connection, so that call must have no effect
+		m.sessions.EndRequest(m.startRequest(c, 0), session.StoredResult{Code: core.Over}, m.clock)
+		return CallResult{Code: core.Done}
+	case m.refusesRevoked(c):
 		return CallResult{Refusal: RefusedRevoked}
 	}
-	target, known := m.sessions.Request(c.Session, c.Target)
+	target, _ := m.sessions.Request(c.Session, c.Target)
 	op := c.Op
-	if op.Target = 0; known {
-		op.Target = target.Seq
-	}
-	m.execute(m.startRequest(c), &op)
+	op.Target = target.Seq
+	m.execute(m.startRequest(c, m.digestOf(c)), &op)
 	return CallResult{}
 }
 
@@ -100,106 +115,45 @@ func (m *Machine) checkCall(c *Call) Refusal {
 	return 0
 }
 
-// isRevokedAndIdle reports whether a revoked session has no work left to finish (rule A6).
-func (m *Machine) isRevokedAndIdle(s core.SessionID) bool {
-	if st, _ := m.sessions.State(s); !st.Revoked {
+// refusesRevoked reports whether a call must be rejected because its session is revoked (rule A6).
+func (m *Machine) refusesRevoked(c *Call) bool {
+	switch st, _ := m.sessions.State(c.Session); {
+	case !st.Revoked:
+		return false
+	case m.version >= core.VersionOfRevokedWaits && slices.ContainsFunc(c.Op.Wait.Arms, mayHold):
+		return true
+	case m.version < core.VersionOfIdleRevoked || c.Op.Type != OpWait:
 		return false
 	}
-	for range m.queues.OfSession(s) {
+	for range m.queues.OfSession(c.Session) {
 		return false
 	}
-	for range m.activeHolds(s) {
+	for range m.activeHolds(c.Session) {
 		return false
 	}
-	return true
+	return true // the session has no work left to finish
+}
+
+// cancelAcquisitions cancels the calls of a revoked session that are waiting for a hold. The client would otherwise
+// start work before it learns of the revocation (rule A6).
+func (m *Machine) cancelAcquisitions(s core.SessionID) {
+	for _, id := range unlisted(m.queues.OfSession(s), nil) {
+		if w, _ := m.queues.Get(id); slices.ContainsFunc(w.Arms, mayHold) && m.cancelWait(id) {
+			m.answer(id, core.Over, core.SessionRevoked)
+		}
+	}
+}
+
+// mayHold reports whether an arm can result in a hold.
+func mayHold(a core.Arm) bool {
+	return AllowedInLockAll(a.On.Kind) || a.Ack || isCond(a) || a.On.Kind == core.Once && a.Side == core.SideNone
 }
 
 // startRequest assigns the session's next seq to a request.
-func (m *Machine) startRequest(c *Call) core.ID {
+func (m *Machine) startRequest(c *Call, digest uint64) core.ID {
 	st, _ := m.sessions.State(c.Session)
 	id := core.ID{Session: c.Session, Seq: st.LastSeq + 1}
 	m.sessions.UseSeq(id)
-	m.sessions.AddRequest(id, c.Request)
+	m.sessions.AddRequest(id, c.Request, digest)
 	return id
-}
-
-// endRequest ends the call with the given request id. If the id is unknown, the End may have overtaken
-// the call on another connection. endRequest then marks the id as used, so that the call has no effect
-// when it arrives.
-func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
-	if !known {
-		m.sessions.EndRequest(m.startRequest(c), session.StoredResult{Code: core.Over})
-		return
-	}
-	id := core.ID{Session: c.Session, Seq: was.Seq}
-	if m.cancelWait(id) {
-		m.answer(id, core.Over, 0)
-		return
-	}
-	m.giveUp(id, c.Op.Unused)
-}
-
-// isRetryOf reports whether op can be a retry of the given call. It compares op with the objects that the call is
-// waiting for or holds. A completed call leaves nothing to compare with, so any op counts as its retry.
-func (m *Machine) isRetryOf(id core.ID, op *Op) bool {
-	w, waits := m.queues.Get(id)
-	h, holds := m.activeHold(id)
-	if !waits && !holds {
-		return true
-	}
-	arms := op.Wait.Arms // empty unless the op can wait
-	all := op.Wait.Commit == core.CommitAll && len(arms) > 1
-	switch {
-	case waits:
-		return all == (w.Commit == core.CommitAll && len(w.Arms) > 1) && slices.EqualFunc(arms, w.Arms, asksFor)
-	case all:
-		return slices.EqualFunc(arms, h.Arms, asksFor)
-	}
-	return len(h.Arms) == 1 && int(h.ArmIndex) < len(arms) && asksFor(arms[h.ArmIndex], h.Arms[0])
-}
-
-// asksFor reports whether a retry's arm requests the same object as a stored arm, in the same mode. It
-// ignores permits and values, which can change during a hold.
-func asksFor(retry, stored core.Arm) bool {
-	if isCond(retry) {
-		if isCond(stored) {
-			return retry.On == stored.On && retry.Value == stored.Value // Value is the lock's name
-		}
-		retry = lock.Woken(retry) // a signal has moved the call to the lock's queue
-	}
-	return retry.On == stored.On && retry.Side == stored.Side && retry.Shared == stored.Shared
-}
-
-// answerRequestRetry responds to a retry with the current state of the original request. If that
-// request is still waiting, the retry waits too.
-func (m *Machine) answerRequestRetry(id core.ID, was session.RequestRecord, arms []core.Arm) {
-	if h, ok := m.activeHold(id); ok {
-		m.emitHold(id, h)
-		return
-	}
-	if was.EndNumber != 0 {
-		m.emit(Event{
-			Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
-			Code: was.Code, Value: was.Value, Arm: int(was.ArmIndex), Data: was.Data,
-			ExpiresIn: m.expiryOfRetry(was.StoredResult, arms),
-		})
-	}
-}
-
-// expiryOfRetry computes Event.ExpiresIn when a client retries a Once call. It returns the time left
-// until the Once's result expires. The Once's name is taken from the request, because the stored
-// result does not include it. If the result has already expired or been deleted, expiryOfRetry returns
-// 1 ns, because 0 means "never expires".
-func (m *Machine) expiryOfRetry(r session.StoredResult, arms []core.Arm) int64 {
-	if m.version < core.VersionOfOnceExpiry || r.Code != core.Done || int(r.ArmIndex) >= len(arms) {
-		return 0
-	}
-	switch on := arms[r.ArmIndex].On; {
-	case on.Kind != core.Once:
-		return 0
-	case m.Traits(on).State == 0:
-		return 1
-	default:
-		return m.dueIn(on)
-	}
 }

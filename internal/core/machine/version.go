@@ -8,7 +8,7 @@ import (
 const (
 	// Version is the latest state machine version that this build supports. Package core lists what each
 	// version introduced, and TestReleasedBehavior checks that released versions never change.
-	Version = 11
+	Version = 12
 )
 
 // upgrade raises the version that the cluster may use. It never lowers it.
@@ -24,7 +24,7 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 	return core.Done
 }
 
-// upgradeLedger enables the quota rules and data limits of the current version.
+// upgradeLedger enables the rules of the current version that the ledger and the tables implement.
 func (m *Machine) upgradeLedger() {
 	if m.version >= core.VersionOfQuotas {
 		m.ledger.AddReserve()
@@ -38,12 +38,21 @@ func (m *Machine) upgradeLedger() {
 	if m.version >= core.VersionOfResultData {
 		m.sessions.EnableDataLimits()
 	}
+	if m.version >= core.VersionOfLastingCuts {
+		m.waitGroups.KeepCuts()
+	}
+	if m.version >= core.VersionOfExactRetries {
+		m.sessions.TrackUsedIDs()
+	}
 }
 
 // Version returns the state machine version that the op requires. If the op uses only features that
 // predate version 6, Version returns 1. An op must not be proposed until the cluster uses the required
 // version, because an older node would either stop or compute a different result.
 func (op *Op) Version() uint64 {
+	if op.Unfinished {
+		return core.VersionOfLastingCuts
+	}
 	if op.Type == OpSendAll {
 		return core.VersionOfSendAll
 	}

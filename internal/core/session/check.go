@@ -38,7 +38,7 @@ func (t *Table) Check(calls map[core.ID]core.Clock) error {
 		}
 	}
 	return errors.Join(t.leases.Check(), t.states.Check(), t.holds.flushed().Check(), t.results.Check(), t.recalls.Check(),
-		t.checkRequests(), t.checkBytes(), t.checkKeys(), t.checkRecalls())
+		t.checkRequests(), t.checkUsedIDs(), t.checkBytes(), t.checkKeys(), t.checkRecalls())
 }
 
 // checkBytes verifies the fields that are derived from the data of the results.
@@ -127,6 +127,29 @@ func (t *Table) checkRequests() error {
 		return fmt.Errorf("there are %d requests with %d ids, and %d of %d ended requests are indexed", r.records.Len(), r.ids.Len(), r.byEnd.Len(), total)
 	}
 	return r.records.Check()
+}
+
+// checkUsedIDs verifies the ranges of used request IDs, and the fields that are derived from them.
+func (t *Table) checkUsedIDs() error {
+	u, counts := &t.used, map[core.SessionID]int32{}
+	var previous idPoint
+	for at, r := range u.ranges.All() {
+		_, indexed := u.byExpiry.Get(expiryKey{r.until, at})
+		if !indexed || r.last < at.n || at.session == previous.session && at.n <= previous.n+1 {
+			return fmt.Errorf("the used IDs %d to %d of session %v are not indexed, empty, or touch the previous ones", at.n, r.last, at.session)
+		}
+		previous = idPoint{at.session, r.last}
+		counts[at.session]++
+	}
+	for s, st := range t.Sessions() {
+		if st.idRanges != counts[s] || st.idRanges > 0 && (st.Ended || st.Epoch != 0) {
+			return fmt.Errorf("session %v has %d ranges of used IDs, counted as %d (ended: %v)", s, counts[s], st.idRanges, st.Ended)
+		}
+	}
+	if u.byExpiry.Len() != u.ranges.Len() {
+		return fmt.Errorf("%d of %d ranges of used IDs are indexed", u.byExpiry.Len(), u.ranges.Len())
+	}
+	return u.ranges.Check()
 }
 
 // checkTimer verifies a session's timer. A live session's timer may fire before the lease expires, but an

@@ -116,9 +116,9 @@
 // executed. Later calls with that ID are retries and get the same result, even if it is a rejection.
 // If the original call is still waiting, the retry waits too.
 //
-// While a call is waiting or has a hold, a retry must request the same objects in the same mode.
-// Otherwise it is rejected, and the original call is unaffected. Completed calls are not compared,
-// because the session does not store their objects.
+// The session stores a digest of each call's type, objects, modes, counts and data. A call with the same
+// ID but another digest is rejected, and the original call is unaffected. Version 11 stores no digest,
+// and compares a retry only with the objects that the original call is waiting for or holds.
 //
 // An End op identifies its target call by request ID. If the target is waiting, it is cancelled and
 // returns Over. If the target has a hold, the hold is released. An End can also arrive before its
@@ -126,9 +126,11 @@
 // Nothing is executed twice, regardless of arrival order.
 //
 // The session stores the request ID of every call that is waiting or has a hold. It also retains the
-// most recently finished calls, up to a limit (MaxEndedRequests). Clients must stop retrying a call
-// before its ID is dropped, because a later retry is treated as a new call. All request IDs are
-// discarded when the session ends.
+// results of the most recently finished calls, up to a limit (MaxEndedRequests). After discarding a
+// result, it remembers the ID for at least one TTL, and rejects a retry (usedids.go). A later retry is
+// treated as a new call, and before version 12 so is any retry of a discarded result. If a session has
+// to remember too many IDs, its new calls are rejected. All request IDs are discarded when the session
+// ends.
 //
 // B10. The data in stored results is bounded without rejecting any call. Results with equal data, such
 // as those of all callers of one flight, share a single copy in memory and in snapshots. That copy is

@@ -47,6 +47,7 @@ type State struct {
 	timerAt     core.Clock // when the session's timer fires
 	resultBytes int32      // size of the stored results' data; never much more than MaxDataBytes
 	oldBytes    int32      // the part of resultBytes that TrimData may drop
+	idRanges    int32      // number of the session's ranges of used request IDs
 	heldBytes   int64      // size of the data delivered with the session's holds
 	lease       *Lease     // cached to save a lookup on each renewal
 }
@@ -222,7 +223,7 @@ func decodeResult(d *wire.Decoder) StoredResult {
 func (t *Table) Sum() uint64 {
 	t.flush()
 	return t.leases.Sum() + 3*t.states.Sum() + 5*t.holds.flushed().Sum() + 7*t.results.Sum() + 11*uint64(t.lastID) +
-		23*t.requests.records.Sum() + 67*t.recalls.Sum()
+		23*t.requests.records.Sum() + 67*t.recalls.Sum() + 101*t.used.ranges.Sum()
 }
 
 // Copy returns an independent copy in O(1).
@@ -233,12 +234,12 @@ func (t *Table) Copy() Table {
 	c.holds, c.results, c.recalls = holdTable{table: t.holds.flushed().Copy()}, t.results.Copy(), t.recalls.Copy()
 	c.timers, c.recallsByTime = t.timers.Copy(), t.recallsByTime.Copy()
 	c.requests, c.keys, c.heldBytes = t.requests.copy(), t.keys.copy(), t.heldBytes.Copy()
-	c.data.uses = t.data.uses.Copy()
+	c.data.uses, c.used.ranges, c.used.byExpiry = t.data.uses.Copy(), t.used.ranges.Copy(), t.used.byExpiry.Copy()
 	c.cache = make([]cachedState, cacheSize)
 	return c
 }
 
-// Save emits all snapshot records except the ones emitted by SaveRequests, SaveRecalls and SaveData.
+// Save emits all snapshot records except the ones emitted by the other Save methods.
 func (t *Table) Save(emit func([]byte) error) error {
 	t.flush()
 	if err := emit(wire.AppendUint(nil, t.lastID)); err != nil {

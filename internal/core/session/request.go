@@ -17,8 +17,8 @@ const (
 	// MaxRequestID is the maximum length of a request id, in bytes.
 	MaxRequestID = 128
 
-	// MaxEndedRequests is how many ended requests a session without a stream remembers. Before
-	// version 11, it remembers fewer if their data exceeds MaxDataBytes, but always the last one.
+	// MaxEndedRequests is how many results a session without a stream keeps. Before version 11, it
+	// keeps fewer if their data exceeds MaxDataBytes, but always the last one.
 	MaxEndedRequests = 128
 )
 
@@ -45,6 +45,7 @@ type requestKey struct {
 type RequestRecord struct {
 	Seq       core.Seq
 	EndNumber uint64 // order in which the session's requests ended, from 1; 0 while the call waits or holds
+	Digest    uint64 // identifies the call's effect; 0 if unknown
 	StoredResult
 }
 
@@ -86,12 +87,21 @@ func (a endKey) Compare(b endKey) int {
 // Append appends the encoding of the record.
 func (a RequestRecord) Append(b []byte) []byte {
 	b = wire.AppendUint(b, a.Seq)
-	return a.StoredResult.Append(wire.AppendUint(b, a.EndNumber))
+	if b = a.StoredResult.Append(wire.AppendUint(b, a.EndNumber)); a.Digest == 0 {
+		return b
+	}
+	return wire.AppendUint(b, a.Digest)
 }
 
 func decodeRequest(d *wire.Decoder) (requestKey, RequestRecord) {
-	return requestKey{core.SessionID(d.Uint(maxUint)), d.Text()},
-		RequestRecord{core.Seq(d.Uint(maxUint)), d.Uint(maxUint), decodeResult(d)}
+	at := requestKey{core.SessionID(d.Uint(maxUint)), d.Text()}
+	a := RequestRecord{Seq: core.Seq(d.Uint(maxUint)), EndNumber: d.Uint(maxUint), StoredResult: decodeResult(d)}
+	if d.More() {
+		if a.Digest = d.Uint(maxUint); a.Digest == 0 {
+			d.Fail("an empty digest")
+		}
+	}
+	return at, a
 }
 
 func (r *requests) copy() requests {
@@ -111,9 +121,9 @@ func (t *Table) Request(s core.SessionID, id string) (RequestRecord, bool) {
 	return t.requests.records.Get(requestKey{s, id})
 }
 
-// AddRequest assigns a request id to the call that was just passed to UseSeq.
-func (t *Table) AddRequest(id core.ID, name string) {
-	if _, had := t.requests.records.Put(requestKey{id.Session, name}, RequestRecord{Seq: id.Seq}); had {
+// AddRequest assigns a request id and a digest to the call that was just passed to UseSeq.
+func (t *Table) AddRequest(id core.ID, name string, digest uint64) {
+	if _, had := t.requests.records.Put(requestKey{id.Session, name}, RequestRecord{Seq: id.Seq, Digest: digest}); had {
 		panic("session: the request id is in use")
 	}
 	t.requests.ids.Put(id, name)
@@ -122,17 +132,17 @@ func (t *Table) AddRequest(id core.ID, name string) {
 
 // EndRequest stores a call's outcome in a session that has no stream. It discards the oldest finished
 // requests if there are too many, and the oldest data if there is too much.
-func (t *Table) EndRequest(id core.ID, k StoredResult) {
+func (t *Table) EndRequest(id core.ID, k StoredResult, clock core.Clock) {
 	r, s := &t.requests, id.Session
-	name, ok := r.ids.Get(id)
-	if !ok {
+	at, a := r.ofCall(id)
+	if a.Seq == 0 {
 		panic("session: the ended call has no request id")
 	}
 	n := t.NumEnded(s) + 1
 	k.Data = t.addData(id, k.Data)
-	a := RequestRecord{Seq: id.Seq, EndNumber: n, StoredResult: k}
-	r.records.Put(requestKey{s, name}, a)
-	r.byEnd.Put(endKey{s, n}, name)
+	a.EndNumber, a.StoredResult = n, k
+	r.records.Put(at, a)
+	r.byEnd.Put(endKey{s, n}, at.id)
 	t.countRequestData(s, a, 1)
 	for {
 		first, name, _ := r.byEnd.Last(endKey{s, 0})
@@ -144,6 +154,7 @@ func (t *Table) EndRequest(id core.ID, k StoredResult) {
 			t.dropOldestData(s)
 		default:
 			t.forgetRequest(requestKey{s, name})
+			t.addUsedID(s, name, clock)
 		}
 	}
 }

@@ -51,7 +51,7 @@ func (r *comparison) newRequest(t *rapid.T) {
 
 func (r *comparison) addRequest(s core.SessionID, a *modelSession, name string) *modelRequest {
 	id := r.nextCall(s, a)
-	r.table.AddRequest(id, name)
+	r.table.AddRequest(id, name, 0)
 	e := &modelRequest{id: name, seq: id.Seq}
 	a.requests = append(a.requests, e)
 	return e
@@ -80,7 +80,7 @@ func drawData(t *rapid.T) string {
 // their data is too large.
 func (r *comparison) endOne(s core.SessionID, a *modelSession, e *modelRequest, value int64) {
 	e.ended, e.code, e.value = true, core.Done, value
-	r.table.EndRequest(core.ID{Session: s, Seq: e.seq}, session.StoredResult{Code: e.code, Value: e.value, Data: e.data})
+	r.table.EndRequest(core.ID{Session: s, Seq: e.seq}, session.StoredResult{Code: e.code, Value: e.value, Data: e.data}, 0)
 	a.ended = append(a.ended, e)
 	last, bytes := len(a.ended)-1, 0
 	for back := range a.ended {
@@ -146,14 +146,14 @@ func tableWithUnarySession() (session.Table, core.ID) {
 // The table panics if the machine uses requests in the wrong way.
 func TestBrokenRequestsPanic(t *testing.T) {
 	for name, broken := range map[string]func(b *session.Table, id core.ID){
-		"an id that is in use": func(b *session.Table, id core.ID) { b.AddRequest(id, "r") },
+		"an id that is in use": func(b *session.Table, id core.ID) { b.AddRequest(id, "r", 0) },
 		"an end without a request": func(b *session.Table, id core.ID) {
-			b.EndRequest(core.ID{Session: id.Session, Seq: 9}, session.StoredResult{Code: core.Done})
+			b.EndRequest(core.ID{Session: id.Session, Seq: 9}, session.StoredResult{Code: core.Done}, 0)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, id := tableWithUnarySession()
-			b.AddRequest(id, "r")
+			b.AddRequest(id, "r", 0)
 			defer func() {
 				if recover() == nil {
 					t.Error("the table did not panic")
@@ -168,17 +168,17 @@ func TestBrokenRequestsPanic(t *testing.T) {
 func TestCheckFindsBrokenRequests(t *testing.T) {
 	for name, broken := range map[string]func(b *session.Table, id core.ID){
 		"of a session with a stream": func(b *session.Table, _ core.ID) {
-			b.AddRequest(core.ID{Session: b.Open(session.Lease{TTL: 10}, 1, 0), Seq: 1}, "r")
+			b.AddRequest(core.ID{Session: b.Open(session.Lease{TTL: 10}, 1, 0), Seq: 1}, "r", 0)
 		},
-		"of an unknown session": func(b *session.Table, _ core.ID) { b.AddRequest(core.ID{Session: 99, Seq: 1}, "r") },
+		"of an unknown session": func(b *session.Table, _ core.ID) { b.AddRequest(core.ID{Session: 99, Seq: 1}, "r", 0) },
 		"of an ended session": func(b *session.Table, id core.ID) {
 			b.End(id.Session, 1)
-			b.AddRequest(id, "r")
+			b.AddRequest(id, "r", 0)
 		},
 		"ended twice": func(b *session.Table, id core.ID) {
-			b.AddRequest(id, "r")
-			b.EndRequest(id, session.StoredResult{Code: core.Done})
-			b.EndRequest(id, session.StoredResult{Code: core.Done})
+			b.AddRequest(id, "r", 0)
+			b.EndRequest(id, session.StoredResult{Code: core.Done}, 0)
+			b.EndRequest(id, session.StoredResult{Code: core.Done}, 0)
 		},
 	} {
 		b, id := tableWithUnarySession()
@@ -194,8 +194,8 @@ func TestCheckFindsBrokenRequests(t *testing.T) {
 // Saved requests that are cut off are refused.
 func TestRestoreRequestsRefuses(t *testing.T) {
 	b, id := tableWithUnarySession()
-	b.AddRequest(id, "r")
-	b.EndRequest(id, session.StoredResult{Code: core.Done, Value: 7})
+	b.AddRequest(id, "r", 0)
+	b.EndRequest(id, session.StoredResult{Code: core.Done, Value: 7}, 0)
 	var records [][]byte
 	if err := b.SaveRequests(func(r []byte) error {
 		records = append(records, slices.Clone(r))

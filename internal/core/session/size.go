@@ -17,7 +17,7 @@ func (t *Table) Size() (sessions, results cow.Size) {
 	sessions = cow.Total(
 		t.leases.Size(), t.states.Size(), t.holds.table.Size(), t.results.Size(), t.recalls.Size(),
 		r.records.Size(), r.ids.Size(), r.byEnd.Size(), r.withData.Size(), r.byOldData.Size(), t.data.uses.Size(),
-		t.keys.places.Size(), t.timers.Size(), t.recallsByTime.Size(), t.heldBytes.Size(),
+		t.keys.places.Size(), t.timers.Size(), t.recallsByTime.Size(), t.heldBytes.Size(), t.used.ranges.Size(), t.used.byExpiry.Size(),
 	)
 	sessions.Memory += int64(t.leases.Len())*int64(unsafe.Sizeof(Lease{})) + keys*int64(unsafe.Sizeof(Key{}))
 

@@ -43,6 +43,7 @@ type Table struct {
 	cache   []cachedState // a write-back cache of states; see load
 
 	requests requests // for sessions without a stream
+	used     usedIDs  // likewise
 
 	limitsData bool // see EnableDataLimits
 
@@ -80,6 +81,7 @@ func NewTable() Table {
 		cache:   make([]cachedState, cacheSize),
 
 		requests:      newRequests(),
+		used:          newUsedIDs(),
 		data:          sharedData{uses: cow.NewIndex[dataUse, struct{}]()},
 		recallsByTime: cow.NewIndex[recallKey, struct{}](),
 		heldBytes:     cow.NewIndex[Source, int64](),
@@ -220,6 +222,7 @@ func (t *Table) End(s core.SessionID, clock core.Clock) {
 		forget = max(forget, h.DelayedUntil+1) // let the hold's timer fire first
 	}
 	t.forgetRequests(s)
+	t.forgetUsedIDs(s)
 	st := t.modify(s)
 	st.Ended, st.ForgetAt = true, forget
 	t.numLive--

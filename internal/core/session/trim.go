@@ -38,11 +38,15 @@ func (t *Table) TrimData() {
 	if r.oldBytes == 0 || !t.limitsData {
 		return
 	}
-	budget := t.ledger.Usage(quota.Cluster, quota.ResultBytes).Limit / DataBudgetDivisor
+	budget := t.dataBudget()
 	for n := 0; n < maxTrimmed && min(r.oldBytes, t.data.distinct.Encoded) > budget; n++ {
 		largest, _, _ := r.byOldData.Last(oldDataKey{bytes: math.MaxInt64})
 		t.dropOldestData(largest.session)
 	}
+}
+
+func (t *Table) dataBudget() int64 {
+	return t.ledger.Usage(quota.Cluster, quota.ResultBytes).Limit / DataBudgetDivisor
 }
 
 // dropOldestData removes the data from a session's oldest result. The session must have old data. The

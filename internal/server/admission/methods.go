@@ -232,7 +232,7 @@ func objectMethods() map[string]MethodRule {
 		coordv1.SelectService_Select_FullMethodName:  eachArm(),
 		coordv1.SelectService_LockAll_FullMethodName: eachArm(),
 
-		coordv1.ObjectService_DeleteObject_FullMethodName: objectOfKind(rights.Admin).exempt(),
+		coordv1.ObjectService_DeleteObject_FullMethodName: fromRequest(deletePermissions).exempt(),
 		coordv1.ObjectService_RevokeHold_FullMethodName:   objectOfKind(rights.Admin),
 
 		coordv1.InspectService_ListObjects_FullMethodName:    fromRequest(listPermissions),
@@ -251,6 +251,20 @@ func objectMethods() map[string]MethodRule {
 func revokePermissions(r *coordv1.RevokeSessionRequest) []Permission {
 	id := core.SessionID(r.GetSessionId()).String()
 	return []Permission{{rights.Admin, rights.Resource{Kind: rights.Session, Name: id}}}
+}
+
+func deletePermissions(r *coordv1.DeleteObjectRequest) []Permission {
+	kind := protocol.ParseKind(r.GetKind())
+	return []Permission{{deleteVerb(kind), resource(kind, r.GetName())}}
+}
+
+// deleteVerb returns what deleting an object requires. A wait group stores only the mark that it was cut short,
+// and its users must be able to clear that.
+func deleteVerb(k core.Kind) rights.Verb {
+	if k == core.WaitGroup {
+		return rights.Acquire
+	}
+	return rights.Admin
 }
 
 func deleteObjectsPermissions(r *coordv1.DeleteObjectsRequest) []Permission {
@@ -360,7 +374,9 @@ func opPermissions(to []Permission, op *machine.Op) []Permission {
 		return on(mapVerb(coordv1.MapVerb(op.MapOp.Verb)), op.On)
 	case machine.OpDescribe:
 		return on(rights.Read, op.On)
-	case machine.OpResize, machine.OpDelete:
+	case machine.OpDelete:
+		return on(deleteVerb(op.On.Kind), op.On)
+	case machine.OpResize:
 		return on(rights.Admin, op.On)
 	default:
 		return append(to, Permission{rights.Admin, rights.Resource{Kind: noResource}})

@@ -25,17 +25,18 @@ import (
 
 // ErrorInfo metadata keys, with the reasons that use them.
 const (
-	metaLeader   = "leader"   // NO_LEADER: client address of the leader
-	metaNodes    = "nodes"    // NO_LEADER and STOPPING on a stream: comma-separated client addresses of the members
-	MetaLimit    = "limit"    // LIMIT: name of the limit
-	MetaResource = "resource" // LIMIT from a quota or from capacity: the resource's name in usage reports
-	metaRevoked  = "revoked"  // SESSION_OVER: "true" if an operator revoked the session
-	MetaIndex    = "index"    // NOT_FOUND for a read: log index of the read
-	MetaValue    = "value"    // MISMATCH, INVALID and LIMIT: the limit that the call conflicts with
-	MetaCodec    = "codec"    // MISMATCH: codec of the object
-	MetaMember   = "member"   // UNFIT for AddMember: the member that has the address
-	MetaDropped  = "dropped"  // CALL_OVER: the call succeeded, but its data is no longer stored
-	MetaArm      = "arm"      // CLOSED and CUT_SHORT: index of the arm, if the call has several
+	metaLeader    = "leader"    // NO_LEADER: client address of the leader
+	metaNodes     = "nodes"     // NO_LEADER and STOPPING on a stream: comma-separated client addresses of the members
+	MetaLimit     = "limit"     // LIMIT: name of the limit
+	MetaResource  = "resource"  // LIMIT from a quota or from capacity: the resource's name in usage reports
+	metaRevoked   = "revoked"   // SESSION_OVER: "true" if an operator revoked the session
+	MetaIndex     = "index"     // NOT_FOUND for a read: log index of the read
+	MetaValue     = "value"     // MISMATCH, INVALID and LIMIT: the limit that the call conflicts with
+	MetaCodec     = "codec"     // MISMATCH: codec of the object
+	MetaMember    = "member"    // UNFIT for AddMember: the member that has the address
+	MetaDropped   = "dropped"   // CALL_OVER: the call succeeded, but its data is no longer stored
+	metaForgotten = "forgotten" // CALL_OVER: the call has ended, and its result is no longer stored
+	MetaArm       = "arm"       // CLOSED and CUT_SHORT: index of the arm, if the call has several
 )
 
 // retryAfter returns how long a client should wait before retrying a rejected call. It returns 0 if
@@ -57,16 +58,17 @@ func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 
 // Names of transient limits. A call that exceeds one of them can be retried after a delay.
 const (
-	LimitSessions   = "sessions"   // sessions in the cluster
-	LimitConnection = "connection" // waiting calls on the connection
-	LimitClient     = "client"     // quota of one client
-	LimitWatches    = "watches"    // watches on the leader
-	LimitCalls      = "calls"      // the session's calls that are waiting for or holding an object
-	LimitWaiters    = "waiters"    // waiters on one object
-	LimitWaits      = "waits"      // waiting calls in the cluster, and the elements that they send
-	LimitElements   = "elements"   // channel elements in the cluster
-	LimitBalances   = "balances"   // per-session wait group balances in the cluster
-	LimitCapacity   = "capacity"   // the nodes' memory or storage
+	LimitSessions   = "sessions"    // sessions in the cluster
+	LimitConnection = "connection"  // waiting calls on the connection
+	LimitClient     = "client"      // quota of one client
+	LimitWatches    = "watches"     // watches on the leader
+	LimitCalls      = "calls"       // the session's calls that are waiting for or holding an object
+	LimitRequestIDs = "request_ids" // the request IDs that a session must remember
+	LimitWaiters    = "waiters"     // waiters on one object
+	LimitWaits      = "waits"       // waiting calls in the cluster, and the elements that they send
+	LimitElements   = "elements"    // channel elements in the cluster
+	LimitBalances   = "balances"    // per-session wait group balances in the cluster
+	LimitCapacity   = "capacity"    // the nodes' memory or storage
 )
 
 // Limit rejects a call that would exceed the named limit. If the name is one of the Limit constants,
@@ -251,8 +253,14 @@ func Refused(action string, r machine.Refusal) error {
 	case machine.RefusedRestored:
 		return Restored(action, 0) // callers that know the remaining wait call Restored instead
 	case machine.RefusedReusedID:
-		return Invalid(action, "this request_id belongs to a different call, which is still waiting or holding an object",
-			"use a new request_id for each call")
+		return Invalid(action, "this request_id belongs to a different call",
+			"use a new request_id for each call, and repeat its names, counts and data in a retry")
+	case machine.RefusedForgottenID:
+		return New(coordv1.Reason_REASON_CALL_OVER, action, "the call with this request_id has ended, but the cluster no longer has its result",
+			"check whether it took effect before you repeat it with a new request_id", map[string]string{metaForgotten: "true"})
+	case machine.RefusedTooManyIDs:
+		return Limit(action, LimitRequestIDs, "the session has used too many unrelated request IDs within one TTL",
+			"retry later; to avoid this limit, end the IDs with consecutive numbers, or use a shorter TTL")
 	}
 	return status.Errorf(codes.Internal, "%s: rejected for unknown reason %d", action, r)
 }

@@ -127,6 +127,7 @@ func TestReasonsOfRefusals(t *testing.T) {
 		machine.RefusedOver: "SESSION_OVER", machine.RefusedNotYours: "NOT_YOURS",
 		machine.RefusedOldEpoch: "OLD_EPOCH", machine.RefusedGap: "GAP",
 		machine.RefusedInvalid: "INVALID", machine.RefusedReusedID: "INVALID", machine.RefusedLimit: "LIMIT",
+		machine.RefusedForgottenID: "CALL_OVER", machine.RefusedTooManyIDs: "LIMIT",
 		machine.RefusedRevoked: "SESSION_OVER", machine.RefusedUnready: "NO_LEADER", machine.RefusedRestored: "RESTORED",
 	}
 	for r := machine.Refusal(1); ; r++ {

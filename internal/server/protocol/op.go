@@ -95,7 +95,7 @@ func parseOpOnObject(out *machine.Op, in *coordv1.Op) bool {
 	case *coordv1.Op_Describe:
 		out.Type, out.On = machine.OpDescribe, Object(ParseKind(op.Describe.GetKind()), op.Describe.GetName())
 	case *coordv1.Op_Add:
-		out.Type, out.N = machine.OpAdd, op.Add.GetDelta()
+		out.Type, out.N, out.Unfinished = machine.OpAdd, op.Add.GetDelta(), op.Add.GetUnfinished()
 		out.On = Object(core.WaitGroup, op.Add.GetName())
 	case *coordv1.Op_CloseChannel:
 		out.Type, out.N = machine.OpClose, op.CloseChannel.GetCapacity()

@@ -36,6 +36,9 @@ type explanation struct {
 // RefusalError converts an unsuccessful outcome into an error for the caller. Outcomes do not include
 // an object's current properties, so RefusalError looks them up with the supplied callback.
 func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.Object) core.Properties) error {
+	if o.Code == core.Over && o.Value == core.SessionRevoked {
+		return apierror.CallRefused(c.Session, machine.RefusedRevoked)
+	}
 	u := explain(&c.Op, o, stored)
 	if u.reason == coordv1.Reason_REASON_UNSPECIFIED {
 		return status.Errorf(codes.Internal, "%s: unexpected state machine result %v", action, o.Code)
@@ -85,8 +88,8 @@ func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Propertie
 		cause, hint := closedText(op, o.Arm)
 		return explanation{coordv1.Reason_REASON_CLOSED, cause, hint, armMetadata(op, o), nil}
 	case core.CutShort:
-		return explanation{coordv1.Reason_REASON_CUT_SHORT, "the counter is zero because a session ended before calling Done for all of its tasks",
-			"check which tasks are unfinished, and use a wait group with a different name", armMetadata(op, o), nil}
+		return explanation{coordv1.Reason_REASON_CUT_SHORT, "the wait group was cut short: some of its tasks were never finished",
+			"check which tasks are unfinished, and then delete the group or use another name", armMetadata(op, o), nil}
 	case core.Deadlock:
 		return explainDeadlock(o.Cycle)
 	case core.Forbidden: // only on streams; package admission rejects unary calls earlier

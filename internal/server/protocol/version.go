@@ -11,9 +11,9 @@ import (
 )
 
 // RestrictFrame removes the features that the cluster's state machine version does not support, because an
-// older node would stop when it encountered them (rule H2). It clears delegation (rule F12) and End.unused,
-// since calls are still correct without them. It replaces any other unsupported op with one that every version
-// rejects as INVALID.
+// older node would stop when it encountered them (rule H2). It clears delegation (rule F12), End.unused and
+// Add.unfinished, since those calls must succeed even without them. It replaces any other unsupported op with one
+// that every version rejects as INVALID.
 func RestrictFrame(f *machine.Frame, version uint64) {
 	for i := range f.Ops {
 		op := &f.Ops[i]
@@ -24,6 +24,9 @@ func RestrictFrame(f *machine.Frame, version uint64) {
 		}
 		if version < core.VersionOfRetries {
 			op.Unused = false
+		}
+		if version < core.VersionOfLastingCuts {
+			op.Unfinished = false
 		}
 		if NeededVersion(op) > version {
 			*op = invalidOp(op.Seq)

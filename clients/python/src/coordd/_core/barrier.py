@@ -18,7 +18,7 @@ import secrets
 from dataclasses import dataclass
 
 from ..errors import Error, HoldLost
-from .calls import Calls
+from .calls import Call, Calls
 from .grant import Grant
 from .maps import Entries
 from .messages import encode, parse_value
@@ -120,6 +120,7 @@ class Rounds:
             if await self._once(present).store(calls, _RESET, _KEEP_RESULT) != BROKEN:
                 break
         await self._advance(calls, present, _RESET)
+        await self._delete_group(calls, present)
 
     async def is_broken(self, calls: Calls) -> bool:
         """Report whether the barrier is broken."""
@@ -153,11 +154,15 @@ class Rounds:
         return int(answer["count"])
 
     async def _uncount(self, calls: Calls, ended: Round, permit: Grant) -> None:
-        if await self._count(calls, ended, permit, -1) == 0:
-            # If a party has died, the cluster keeps the group as cut short until it counts again.
-            await self._count(calls, ended, permit, 1)
-            await self._count(calls, ended, permit, -1)
+        last = await self._count(calls, ended, permit, -1) == 0
         await calls.release(permit)
+        if last:
+            await self._delete_group(calls, ended)
+
+    async def _delete_group(self, calls: Calls, ended: Round) -> None:
+        """Delete the group of a round. If a party has died, it was cut short, and the cluster would keep it."""
+        with contextlib.suppress(Error):  # normally, there is no such group
+            await calls.change(Call(self._what, "objects:delete", {"kind": "KIND_WAIT_GROUP", "name": self._once(ended).name}))
 
     def _once(self, of: Round) -> Once:
         return Once(self._what, f"{self._name}/{of.id}")
