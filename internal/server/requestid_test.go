@@ -10,6 +10,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/server/capacity"
+	"coordd.dev/internal/testenv"
 )
 
 const reusedID = "this request_id belongs to a different call"
@@ -111,7 +112,8 @@ func TestRevokedWaiterIsNotGranted(t *testing.T) {
 		revoked.do(`Lock names:"own"`)
 		waiting := revoked.start(`Lock request_id:"w" names:"x"`)
 		synctest.Wait()
-		holder.do(fmt.Sprint(`RevokeSession session_id:`, revoked.lease.GetSessionId()))
+		_, err := coordv1.NewSessionServiceClient(n.conn).RevokeSession(t.Context(), &coordv1.RevokeSessionRequest{SessionId: revoked.lease.GetSessionId()})
+		testenv.Must(t, err)
 		holder.do(`Unlock request_id:"1"`)
 		wantReason(t, <-waiting, coordv1.Reason_REASON_SESSION_OVER)
 		revoked.refused(`Lock request_id:"w" names:"x"`, "SESSION_OVER", "revoked")

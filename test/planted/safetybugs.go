@@ -18,8 +18,11 @@ func safetyBugs() []bug {
 		{"safety-batch-retry", "the retry of a bulk send repeats its elements", "internal/core/machine TestTraces", []edit{{
 			"internal/core/machine/sendall.go", "m.answerAndStore(", "m.answerResult(",
 		}}},
-		{"safety-lost-tasks", "an Add after a lost session begins a clean round", "client TestWaitGroupReportsLostTasks", []edit{{
-			"client/waitgrouploss.go", "if last != nil && last.lease != in {", "if false {",
+		{"safety-lost-tasks", "an Add after a lost session begins a clean round", "client TestWaitGroupStaysCutShort", []edit{{
+			"latch/waitgroup.go", " && !g.keepsCuts", "",
+		}}},
+		{"safety-reused-id", "a reused request ID reports success for other data", "internal/server TestReusedIDOfCompletedCall", []edit{{
+			"internal/core/machine/unary_retry.go", "return digest == m.digestOf(c)", "return true",
 		}}},
 		{"safety-truncation", "a read during a truncation reports damage", "raftstore/hraft TestReadDuringTruncationIsNoDamage", []edit{
 			{"raftstore/hraft/disklog.go", "if errors.Is(err, fs.ErrClosed) {", "if false {"},

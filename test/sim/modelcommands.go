@@ -249,6 +249,11 @@ func (m *logModel) endRequest(s *sessionState, q *requestState) {
 	}
 }
 
+// mayHaveForgotten reports whether the cluster may have discarded the result of a request.
+func (s *sessionState) mayHaveForgotten(q *requestState) bool {
+	return q != nil && q.ended && s.numEndedRequests-q.endNumber >= session.MaxEndedRequests*3/4
+}
+
 // requestKey records the answer to a request, and returns the key of the request. A request whose result
 // the cluster has forgotten may be granted again, as a new call, once a TTL has passed.
 func (m *logModel) requestKey(w *world, e *machine.Event) core.ID {
@@ -260,7 +265,7 @@ func (m *logModel) requestKey(w *world, e *machine.Event) core.ID {
 	}
 	switch {
 	case e.Code == core.Granted:
-		if forgotten := q.ended && s.numEndedRequests-q.endNumber >= session.MaxEndedRequests*3/4; forgotten && m.waits[q.key] == nil {
+		if s.mayHaveForgotten(q) && m.waits[q.key] == nil {
 			if m.clock <= q.keptUntil {
 				w.failf("twice: request %q of session %v runs again within one TTL", e.Request, e.Session)
 			}

@@ -75,7 +75,8 @@ func (m *logModel) readWaitOutcome(w *world, id core.ID, x *waiter, e *machine.E
 			m.checkWaitRefused(w, x, e)
 		}
 	case core.Over:
-		if x != nil && !x.ending {
+		revoked := e.Value == core.SessionRevoked && m.sessions[id.Session].revoked
+		if x != nil && !x.ending && !revoked {
 			w.failf("order: call %v is over, but neither its client nor its session has ended it", id)
 		}
 		m.failWait(x)

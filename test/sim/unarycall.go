@@ -99,8 +99,13 @@ func (u *unaryCall) handleAnswer(r unaryReply) {
 
 func (u *unaryCall) refused(why machine.Refusal) {
 	switch why {
-	case machine.RefusedOver, machine.RefusedRevoked, machine.RefusedForgottenID:
+	case machine.RefusedOver, machine.RefusedRevoked:
 		u.caller.loseSession("the cluster refuses a call")
+	case machine.RefusedForgottenID:
+		if s := u.caller.w.model.sessions[u.session]; !s.mayHaveForgotten(s.requests[u.requestID]) {
+			u.caller.w.failf("request: the result of %v was discarded too early", u)
+		}
+		u.caller.loseSession("the outcome of a call is unknown")
 	default:
 		u.caller.w.failf("outcome: %v gets refusal %d", u, why)
 	}

@@ -160,7 +160,7 @@ func (g *groupHistory) endedAdds(by int64) (adds []*groupAdd, n int64) {
 }
 
 // mayHaveRestarted reports whether, by some time, another session may have called Add after one of the ended
-// sessions. From then on, waits are no longer cut short.
+// sessions. Before state machine version 12, that clears the mark.
 func (g *groupHistory) mayHaveRestarted(ended []*groupAdd, by int64) bool {
 	return slices.ContainsFunc(ended, func(e *groupAdd) bool {
 		return slices.ContainsFunc(g.adds, func(a *groupAdd) bool {
