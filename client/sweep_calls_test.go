@@ -277,8 +277,9 @@ func waitGroupCalls() callTable {
 			return sweptCall{
 				do: func(ctx context.Context) error { return wg.AddContext(ctx, -1) },
 				check: func(err error) {
-					if n := x.describe().Held; n < 1 || n > 1 && err == nil {
-						x.errorf("Done returned %v and the counter is %d, but the peer has one unfinished task", err, n)
+					// A late Done may complete the peer's task only in a group whose Wait can no longer succeed.
+					if d := x.describe(); d.Held < 1 && d.State != client.StateCut || d.Held > 1 && err == nil {
+						x.errorf("Done returned %v and the counter is %d, but the peer has one unfinished task", err, d.Held)
 					}
 				},
 			}

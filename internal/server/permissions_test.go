@@ -100,6 +100,17 @@ func TestPermissionsOfAllMethods(t *testing.T) {
 	})
 }
 
+// The users of a wait group can reset it, but cannot delete other objects.
+func TestDeletingWaitGroupNeedsAcquire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startSecured(t, principalJSON("acquirer", ruleJSON("*", "team/*", "acquire", "")))
+		s := newScript(t, n.as("acquirer"))
+		s.refused(`DeleteObject kind:KIND_WAIT_GROUP name:"team/x"`, "NOT_FOUND", "")
+		s.refused(`DeleteObject kind:KIND_WAIT_GROUP name:"other/x"`, "FORBIDDEN", "acquire")
+		s.refused(`DeleteObject kind:KIND_ONCE name:"team/x"`, "FORBIDDEN", "admin")
+	})
+}
+
 // numMethods returns the number of methods that the server has, without the old version of reflection.
 func numMethods(t *testing.T) (count int) {
 	t.Helper()

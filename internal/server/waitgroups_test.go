@@ -67,8 +67,8 @@ func TestWaitGroupCutShort(t *testing.T) {
 		wantReason(t, a.delete("early", coordv1.Kind_KIND_WAIT_GROUP, "g"), coordv1.Reason_REASON_BUSY)
 		for range 2 { // the first call waits until the session of b ends
 			wantMessage(t, a.waitForGroup("1", false), coordv1.Reason_REASON_CUT_SHORT,
-				"wait for g: the counter is zero because a session ended before calling Done for all of its tasks; "+
-					"check which tasks are unfinished, and use a wait group with a different name")
+				"wait for g: the wait group was cut short: some of its tasks were never finished; "+
+					"check which tasks are unfinished, and then delete the group or use another name")
 		}
 		if err := a.delete("late", coordv1.Kind_KIND_WAIT_GROUP, "g"); err != nil {
 			t.Fatal(err)

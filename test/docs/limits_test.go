@@ -63,6 +63,7 @@ var limitSources = map[string]string{
 	"unacknowledged channel elements":     "session.MaxHeldBytes",
 	"wait groups with open tasks":         "latch.MaxShares",
 	"request id":                          "session.MaxRequestID",
+	"unrelated request IDs":               "session.MaxIDRanges",
 	"finished requests":                   "session.MaxEndedRequests",
 	"connections per host":                "",
 	"sessions of the Go client":           "admission.defaultStreams",
