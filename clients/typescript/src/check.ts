@@ -63,7 +63,7 @@ export function callback<A, R>(value: (argument: A) => R): (argument: A) => Prom
   if (typeof value !== "function") throw new TypeError(`the callback must be a function, not ${show(value)}`);
   if (types.isGeneratorFunction(value)) throw new TypeError("the callback is a generator function, so calling it does not run it; use an async function");
   if (value.length > 1) {
-    throw new TypeError(`the callback declares ${value.length} parameters, but gets only one; return a promise instead of calling done, and give other parameters a default`);
+    throw new TypeError("the callback gets only one argument; return a promise instead of calling done, and give other parameters a default");
   }
   return async (argument) => {
     const result = await value(argument);

@@ -79,7 +79,9 @@ export class Once<T = unknown> {
     const work = async (run: Run): Promise<Begun> => this.#store(call.what, run, await callback(run));
     const { end, result = "" } = begun instanceof Run ? await begun.run(() => work(begun), options.signal) : begun;
     const advice = "delete the object to run the function again";
-    if (end === "ONCE_END_PANICKED") throw new CoorddError(`${call.what}: the function panicked in a Go program (${Buffer.from(result, "base64").toString()}); ${advice}`);
+    if (end === "ONCE_END_PANICKED") {
+      throw new CoorddError(`${call.what}: the function panicked in a Go program (${Buffer.from(result, "base64").toString()}); ${advice}`);
+    }
     return result === "" ? null : decode(`${call.what}: the stored value`, result, advice);
   }
 
