@@ -205,6 +205,16 @@ def test_mysql_decides_by_the_stored_token_and_not_by_the_rowcount():
         table.check(RecordingCursor(), "disk", 8)
 
 
+@pytest.mark.parametrize("code, kind", [(1305, Error), (2013, OSError)], ids=["autocommit", "another error"])
+def test_mysql_is_asked_for_its_transaction_with_a_savepoint(code, kind):
+    def execute(statement, _):
+        if statement.startswith("RELEASE SAVEPOINT"):
+            raise OSError(code, "from the driver")
+
+    with pytest.raises(kind):
+        fence.Table("mysql").check(SimpleNamespace(execute=execute, fetchall=lambda: [(9,)]), "disk", 9)
+
+
 @pytest.mark.parametrize("dialect", ["postgres", "sqlite", "mysql"])
 def test_the_statements_are_those_of_the_go_client(dialect):
     table, cursor = fence.Table(dialect), RecordingCursor()

@@ -50,7 +50,7 @@ def raising(error):
 @pytest.mark.parametrize("function, kind", [
     (raising(KeyError("\ud800" + "é" * 2_000)), KeyError), (raising(SystemExit(3)), SystemExit),
     (raising(StopIteration()), StopIteration), (raising(coordd.HoldLost("another hold")), coordd.HoldLost),
-    (lambda _: math.nan, ValueError), (lambda _: {1}, TypeError), (lambda _: "\ud800", UnicodeEncodeError),
+    (lambda _: math.nan, ValueError), (lambda _: {1}, TypeError), (lambda _: "\ud800", ValueError),
     (lambda _: "x" * 65_525, ValueError),
 ])
 def test_an_error_is_shared_and_never_kept(client, connect, operator, name, function, kind):

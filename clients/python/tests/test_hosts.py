@@ -96,6 +96,44 @@ def test_an_exception_at_each_point_of_a_lock_cycle_is_not_logged_and_frees_the_
     """))
 
 
+@pytest.mark.parametrize("acquire", ["queue(name).get", "election(name).campaign"])
+def test_an_exception_of_a_signal_handler_around_a_job_or_a_leadership_leaks_nothing(start, acquire):
+    """An exception at any point after the grant must end the hold, so that it is not renewed forever."""
+    assert_ends_quietly(start(f"""
+        import logging, warnings
+        warnings.filterwarnings("ignore", "coroutine .* was never awaited")
+        sys.unraisablehook = lambda _: None  # the exception has hit a finalizer
+        logging.disable()
+        tried, rounds, granted = set(), 0, False
+
+        def interrupt_at_new_point(frame, event, _):
+            global granted
+            granted |= event == "call" and frame.f_code.co_qualname == "Hold.__init__"
+            point, callers = (event,), []
+            while frame:
+                callers.append(frame.f_code.co_qualname)
+                point, frame = (*point, id(frame.f_code), frame.f_lasti), frame.f_back
+            # Until the statement calls __enter__, a leadership looks like one that the program keeps for life.
+            is_plain = {"campaign" in acquire} and ("_Exit.__get__" in callers or callers[0] == "Hold.__enter__")
+            if granted and event in ("call", "c_return") and point not in tried and not is_plain:
+                tried.add(point)
+                raise KeyboardInterrupt  # this also removes the profiler
+
+        while rounds <= len(tried):
+            rounds, granted, name = rounds + 1, False, f"{{sys.argv[2]}}/{{rounds}}"
+            client.queue(name).put("mail")
+            try:
+                sys.setprofile(interrupt_at_new_point)
+                with client.{acquire}() as hold:
+                    pass
+                sys.setprofile(None)
+            except KeyboardInterrupt:
+                pass
+            assert not client._runner.link().sessions.grants()
+        assert rounds > 100, rounds
+    """))
+
+
 def test_a_signal_handler_does_not_queue_behind_the_call_that_it_interrupts(start, client, operator, name):
     program = start("""
         signal.signal(signal.SIGUSR1, lambda *_: client.queue(name).get().ack())

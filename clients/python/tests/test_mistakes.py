@@ -1,26 +1,19 @@
-"""Mistakes with `acquire` and `release` are refused or logged, and similar correct programs are unaffected."""
+"""Mistakes with arguments, `acquire` and `release` are refused, and similar correct programs are unaffected."""
 
 import asyncio
 import contextlib
 import contextvars
+import enum
+import ssl
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+import coordd
 from coordd import NotAcquired, Refused
-from support import Job, in_event_loop, until
+from support import Job, in_event_loop
 
 NOT_HELD = RuntimeError, ValueError
-
-
-@pytest.fixture
-def logged(caplog, name):
-    """Return a function that counts how often a client has logged a text about the test's object."""
-    def count(client, text):
-        until(lambda: not client._runner.link().log.is_busy())
-        return sum(f"{name}: {text}" in message for message in caplog.messages)
-
-    return count
 
 
 @pytest.mark.parametrize("kind", ["lock", "semaphore", "condition"])
@@ -103,19 +96,45 @@ async def async_generator(_):
 
 
 @pytest.mark.parametrize("function", [generator, async_generator])
-@pytest.mark.parametrize("threads", [True, False], ids=["threads", "asyncio"])
-def test_a_generator_function_is_not_taken_for_a_finished_job(client, aclient, name, logged, function, threads):
-    user, finish = (client, lambda _: None) if threads else (aclient, asyncio.run)
+@in_event_loop
+async def test_a_generator_function_is_refused_before_the_call(client, aclient, name, function):
+    for user in client, aclient:
+        for call in user.queue(name).work, user.election(name).run, user.once(name).do:
+            with pytest.raises(TypeError, match="is a generator function"):
+                await call(function)
+
+
+@pytest.mark.parametrize("callback", [None, generator, asyncio.sleep])
+def test_a_callback_that_would_not_run_is_refused_before_the_loss(client, name, callback):
+    with client.lock(name) as hold, pytest.raises(TypeError):
+        hold.on_lost(callback)
+
+
+def test_a_value_in_place_of_block_is_refused(client, name):
     jobs = client.queue(name)
-    jobs.set_retry_policy(max_attempts=1, dead_letter=f"{name}/dead")
-    jobs.put("mail")
-    jobs.close()
-    for call in user.queue(name).work, user.election(name).run, user.once(name).do:
-        with pytest.raises(TypeError, match="is a generator function"):
-            finish(call(function))
-    finish(user.queue(name).work(lambda job: function(job)))
-    assert logged(user, "the job returned a generator") == 1
-    assert client.queue(f"{name}/dead").qsize() == 0
+    for call in lambda: jobs.put("mail", {"to": "ada"}), lambda: jobs.get(5), lambda: client.lock(name).acquire(0.5):
+        with pytest.raises(TypeError, match="whether to block"):
+            call()
+    pytest.raises(TypeError, client.semaphore(name).acquire, 5)
+    assert jobs.empty() and client.lock(name).acquire(1) and client.semaphore(name).acquire(0)
+
+
+def test_arguments_that_would_be_changed_or_ignored_are_refused(client, name):
+    pytest.raises(ValueError, client.once, name, keep=True)
+    pytest.raises(ValueError, client.election(name).campaign, "\udc80")
+    pytest.raises(ValueError, coordd.Client, tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ca_file="ca.pem")
+
+
+def test_a_member_of_a_string_enum_names_the_object_of_its_value(client, name):
+    member = enum.Enum("Names", {"ORDERS": name}, type=str).ORDERS
+    client.map(member).set("k", 1)
+    client.queue(member).put(1)
+    client.event(member).set()
+    client.barrier(member, 2).abort()
+    assert client.map(member).get("k") == client.queue(member).qsize() == 1
+    assert client.event(member).is_set() and client.barrier(name, 2).broken
+    with client.lock(member), client.election(member).campaign():
+        assert client.lock(member).locked() and client.election(member).leader()
 
 
 @in_event_loop

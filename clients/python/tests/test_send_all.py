@@ -8,6 +8,7 @@ import queue
 import signal
 import sqlite3
 import time
+import types
 
 import pytest
 
@@ -88,6 +89,16 @@ def test_an_exception_of_the_iterable_keeps_its_class(client, name):
         client.queue(name).send_all(items())
     assert coordd.send_progress(caught.value) == (3, 0)
     assert coordd.send_progress(Frozen()) is None
+
+
+@in_event_loop
+async def test_a_dict_is_not_taken_for_its_keys(client, aclient, name):
+    for items in {"to": "ada"}, types.MappingProxyType({"to": "ada"}):
+        with fails(TypeError, 0, match="use put"):
+            client.queue(name).send_all(items)
+        with fails(TypeError, 0, match="use put"):
+            await aclient.queue(name).send_all(items)
+    assert client.queue(name).send_all(items.keys()) == client.queue(name).send_all(items.items()) == 1
 
 
 def test_invalid_arguments(client, name):

@@ -84,7 +84,7 @@ def test_q1_get(client, name):
 
 
 def test_q2_put(client, name):
-    standard, jobs, item = queue.Queue(), client.queue(name), {1: (2, 3)}
+    standard, jobs, item = queue.Queue(), client.queue(name), {"1": (2, 3)}
     standard.put(item)
     assert standard.get() is item
 

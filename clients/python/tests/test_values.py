@@ -8,6 +8,8 @@ import pytest
 import coordd
 from coordd._core import watch
 from coordd._core.calls import Call
+from coordd._core.messages import encode
+from coordd._core.waiting import Deadline
 from support import BRIEF, Job, in_event_loop, lose, results, until, work
 
 
@@ -19,12 +21,52 @@ def test_one_caller_runs_the_function_and_all_get_its_value(connect, name):
 
 def test_a_once_stores_only_a_success(client, name):
     once = client.once(name)
-    for function, error in [(lambda _: 1 / 0, ZeroDivisionError), (lambda _: object(), TypeError),
+    for function, error in [(lambda _: 1 / 0, ZeroDivisionError), (lambda _: (row for row in ()), TypeError),
                             (lambda hold: lose(hold) or work(hold), coordd.HoldLost),
                             (lambda _: once.do(print, timeout=BRIEF), coordd.NotAcquired)]:
         with pytest.raises(error):
             once.do(function)
     assert once.do(lambda _: None) is None and once.do(lambda _: "again") is None
+
+
+@pytest.mark.parametrize("value, kind", [(object(), TypeError), ({1: 2}, TypeError), ("x" * 65_535, ValueError)],
+                         ids=["type", "key", "size"])
+@in_event_loop
+async def test_a_once_whose_value_is_refused_never_runs_again(client, aclient, name, value, kind):
+    for once in client.once(f"{name}/threads"), aclient.once(f"{name}/asyncio"):
+        with pytest.raises(kind, match="is done and will not run again"):
+            await once.do(lambda _: value)
+        assert client.once(once.name).do(lambda _: "again") is None
+
+
+def test_a_once_whose_value_the_cluster_refuses_never_runs_again(client, name, monkeypatch):
+    monkeypatch.setattr("coordd._core.codec._MAX_SIZE", 1 << 20)
+    with pytest.raises(coordd.Refused, match="is done and will not run again"):
+        client.once(name).do(lambda _: "x" * 70_000)
+    assert client.once(name).do(lambda _: "again") is None
+
+
+def test_no_call_stores_integer_keys(client, name):
+    entries, counts = client.map(name), {42: 1}
+    entries.set("k", {})
+    for call in (lambda: entries.set("k", counts), lambda: entries.setdefault("new", counts),
+                 lambda: entries.compare_and_swap("k", {}, counts), lambda: client.queue(name).put(counts),
+                 lambda: client.queue(name).send_all([counts]), lambda: client.flight(name).do("k", lambda _: counts)):
+        with pytest.raises(TypeError, match="key 42"):
+            call()
+    assert entries.copy() == {"k": {}} and client.queue(name).empty()
+
+
+@pytest.mark.parametrize("data", [b"1e400", b"\xff"])
+def test_a_value_that_cannot_be_read_is_not_lost(client, name, data):
+    entries, jobs = client.map(name), client.queue(name)
+    entries._update("STORE", key="", value=encode(data))
+    assert pytest.raises(ValueError, entries.pop, "").value.doc.encode(errors="surrogateescape") == data
+    client._runner.run(lambda calls: jobs._channel.send(calls, [encode(data)], 0, Deadline(None)))
+    with pytest.raises(ValueError), jobs.get() as job:
+        print(job.value)
+    with jobs.get() as job:
+        assert job.attempt == 2
 
 
 @in_event_loop

@@ -24,6 +24,7 @@ _IDENTIFIER = r"[A-Za-z_][A-Za-z0-9_]{0,62}"  # PostgreSQL truncates longer iden
 _TABLE_NAME = re.compile(rf"(?:{_IDENTIFIER}\.)?{_IDENTIFIER}")
 _MAX_RESOURCE = 256  # bytes, as in the name of a lock
 _MAX_TOKEN = 2**63 - 1
+_NO_SUCH_SAVEPOINT = 1305  # MySQL's error code
 _PQTRANS_IDLE = 0  # libpq's status of a connection without a transaction
 
 
@@ -104,9 +105,8 @@ class Table:
         """Record the token, or raise StaleToken if a higher token has been committed for the resource.
 
         Call this first in the transaction. Commit only if it returns, and roll back after any exception. The check
-        protects only writes in the same transaction. With sqlite3 and psycopg, it raises coordd.Error in autocommit
-        mode unless you have begun a transaction. With MySQL, it cannot detect this mistake, so make sure that a
-        transaction is open.
+        protects only writes in the same transaction. In autocommit mode, it raises coordd.Error unless you have begun
+        a transaction.
 
         `resource` is any name of 1 to 256 bytes, typically the lock name. Raises ValueError if the name is invalid
         or the token is 0. Driver exceptions propagate unchanged.
@@ -120,7 +120,7 @@ class Table:
                 raise _stale(resource, token, seen)
         elif _rowcount(cursor) == 0:
             raise _stale(resource, token, self._read(cursor, resource))
-        if _has_no_transaction(cursor):
+        if _loses_savepoint(cursor) if self._dialect == "mysql" else _has_no_transaction(cursor):
             raise Error(
                 f"check fencing token of {resource}: the connection is in autocommit mode, so the check cannot protect "
                 "later writes; begin a transaction first"
@@ -214,6 +214,18 @@ def _has_no_transaction(cursor: Cursor) -> bool:
     if getattr(connection, "in_transaction", None) is False:
         return True
     return getattr(getattr(connection, "info", None), "transaction_status", None) == _PQTRANS_IDLE
+
+
+def _loses_savepoint(cursor: Cursor) -> bool:
+    """Report whether no transaction is open in MySQL, whose drivers share no way to ask."""
+    _execute(cursor, "SAVEPOINT coord_fence")
+    try:
+        _execute(cursor, "RELEASE SAVEPOINT coord_fence")
+    except Exception as error:
+        if error.args[:1] != (_NO_SUCH_SAVEPOINT,):
+            raise
+        return True
+    return False
 
 
 def _stale(resource: str, token: int, seen: int) -> StaleToken:

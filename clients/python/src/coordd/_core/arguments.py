@@ -1,20 +1,18 @@
 """Checks the arguments of the program, and turns them into fields of the API."""
 
-import inspect
-import json
 import math
 import operator
 import sys
 import unicodedata
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
+from . import codec
 from .messages import Json, encode, format_duration
 from .operations import Channel, Holdable
 
 _MAX_IDLE_TIMEOUT = 3660 * 86_400
 _MAX_KEEP = 3_660 * 86_400  # seconds
 _MAX_NAME = 256  # bytes
-_MAX_ELEMENT = 64 << 10  # bytes
 _MAX_CAPACITY = 65_536
 _MAX_REASON = 1_024  # bytes
 _MAX_KEY = 1_024  # bytes
@@ -29,7 +27,7 @@ def check_name(name: str, reserve: int = 0) -> str:
     has_controls = not name.isprintable() and any(unicodedata.category(c) in ("Cc", "Cs") for c in name[:limit])
     if has_controls or not 0 < len(name.encode()) <= limit:
         raise ValueError(f"name {name[:80]!r} must be 1 to {limit} bytes of UTF-8 without control characters")
-    return name
+    return str.__str__(name)  # a format or a URL would give the name of an enum's member
 
 
 def check_count(argument: str, count: int, most: int = 1 << 40) -> int:
@@ -37,14 +35,6 @@ def check_count(argument: str, count: int, most: int = 1 << 40) -> int:
     if not 1 <= operator.index(count) <= most:
         raise ValueError(f"{argument} is {count}, but must be between 1 and {most:,}")
     return int(count)
-
-
-def check_function(function: object) -> None:
-    """Raise TypeError unless calling this runs its code."""
-    if not callable(function):
-        raise TypeError(f"{function!r} is not callable; pass the function without calling it")
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError(f"{function!r} is a generator function, so calling it does not run it; remove its `yield`")
 
 
 def check_seconds(argument: str, seconds: float) -> float:
@@ -56,9 +46,14 @@ def check_seconds(argument: str, seconds: float) -> float:
 
 def check_keep(keep: float, zero: str) -> float:
     """Return the seconds for which a result stays, or raise ValueError. `zero` says what 0 does."""
-    if keep and not 0.001 <= keep <= _MAX_KEEP:
+    if keep is True or keep and not 0.001 <= keep <= _MAX_KEEP:
         raise ValueError(f"keep is {keep}, but must be between 0.001 and {_MAX_KEEP:,} seconds, or 0 to {zero}")
     return keep
+
+
+def check_text(text: str) -> str:
+    """Return a str that UTF-8 can represent, or raise TypeError or ValueError."""
+    return str.encode(text).decode()
 
 
 def valid_text(text: str) -> str:
@@ -111,7 +106,7 @@ def permits(name: str, value: int, weight: int, options: Json) -> Holdable:
 
 def candidate(name: str, value: str, options: Json) -> Holdable:
     """Describe a candidate of an election."""
-    return Holdable("election", (name,), "elections:campaign", {"name": name, "value": valid_text(value), **options})
+    return Holdable("election", (name,), "elections:campaign", {"name": name, "value": check_text(value), **options})
 
 
 def channel(name: str, maxsize: int) -> Channel:
@@ -142,21 +137,12 @@ def map_key(key: str) -> str:
 
 def map_value(value: object) -> str:
     """Return a value of a map as the API has it, or raise TypeError or ValueError."""
-    return encode(element(value))
-
-
-def element(item: object) -> bytes:
-    """Return an item as JSON, or raise TypeError or ValueError."""
-    data = json.dumps(item, separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
-    if len(data) > _MAX_ELEMENT:
-        raise ValueError(f"item is {len(data):,} bytes as JSON (limit {_MAX_ELEMENT:,}); "
-                         "store it elsewhere and send a reference")
-    return data
+    return encode(codec.encode(value))
 
 
 def check_items(items: object) -> None:
-    """Raise TypeError for a string, which would be sent one character or byte at a time."""
-    if isinstance(items, (str, bytes, bytearray, memoryview)):
+    """Raise TypeError for a string or a dict, of which only the characters or the keys would be sent."""
+    if isinstance(items, (str, bytes, bytearray, memoryview, Mapping)):
         raise TypeError(f"items must be an iterable of items, not {type(items).__name__}; use put to send one item")
 
 

@@ -9,13 +9,13 @@ finished, because the result could be stale.
 import base64
 import contextlib
 import contextvars
-import json
 import math
 from types import TracebackType
-from typing import Any, NoReturn
+from typing import Any
 
 from ..errors import ClientClosed, Error, FlightError, NotAcquired, ReentrantUse, Refused, Unavailable
-from .arguments import element, failure_reason
+from . import codec
+from .arguments import failure_reason
 from .calls import Call, Calls
 from .grant import Grant
 from .messages import encode, format_duration
@@ -33,19 +33,19 @@ _running: contextvars.ContextVar[tuple[SharedCall, ...]] = contextvars.ContextVa
 
 def format_value(value: object) -> bytes:
     """Return the result for a value, or raise TypeError or ValueError."""
-    return element({"value": value})
+    return codec.encode({"value": value})
 
 
 def format_error(error: BaseException | str) -> bytes:
     """Return the result for an error."""
-    return element({"error": failure_reason(error)})
+    return codec.encode({"error": failure_reason(error)})
 
 
 def parse_result(name: str, result: bytes) -> Any:
     """Return the value in the result of a once. Raise FlightError, or Refused if no flight has stored it."""
     try:
-        members = json.loads(result.decode(), parse_constant=_refuse_constant)
-    except (ValueError, RecursionError):
+        members = codec.decode(result)
+    except ValueError:
         members = None
     if isinstance(members, dict):
         if isinstance(text := members.get("error"), str):
@@ -54,10 +54,6 @@ def parse_result(name: str, result: bytes) -> Any:
             return members["value"]
     raise Refused(f"flight {name}: the name is already in use by a Once object; "
                   "choose another name or delete the object", reason="MISMATCH")
-
-
-def _refuse_constant(name: str) -> NoReturn:
-    raise ValueError(f"{name} is not JSON")
 
 
 class SharedCall:
@@ -136,8 +132,10 @@ class SharedCall:
         try:
             grant = None
             while not grant:
-                with contextlib.suppress(Unavailable):  # no session could be opened
+                try:
                     grant = await self._calls.hold(call)
+                except Unavailable:  # no session could be opened
+                    self.link.nodes.check_cluster(self.what)
             if grant.token:
                 self.grant = grant
                 grant.lost.listen(self._finish)  # the function may hang, so callers must not wait for it after a loss

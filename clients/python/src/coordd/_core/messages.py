@@ -6,6 +6,7 @@ from typing import Any
 
 from ..errors import Deadlock, Refused
 from ..holder import Holder, Waiter
+from . import codec
 
 Json = dict[str, Any]
 
@@ -26,8 +27,8 @@ def encode(data: bytes) -> str:
 
 
 def parse_value(text: str) -> Any:
-    """Return the value whose JSON the API has as bytes. Raise ValueError if they are no JSON."""
-    return json.loads(base64.b64decode(text))
+    """Return the value whose JSON the API has as bytes. See `codec.decode` for its errors."""
+    return codec.decode(base64.b64decode(text))
 
 
 def parse_answer(status: int, data: bytearray) -> Json | None:

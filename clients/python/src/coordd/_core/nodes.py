@@ -119,6 +119,7 @@ class Nodes:
         self.timeouts = Timeouts()
         self._new_leader = Flag()  # set and replaced by `move_to`
         self._moved_at = -math.inf  # requests from before do not change the current node
+        self._replaced_at = math.inf  # since when all endpoints have been ready nodes of unrelated clusters
         self._direct = False  # the endpoints are nodes, so a new connection would not reach another one
         self._short_requests = Turns(_MAX_SHORT_REQUESTS)
 
@@ -259,6 +260,12 @@ class Nodes:
         """Report whether the endpoints conflict, or every node has failed because it belongs to another cluster."""
         return bool(self.conflict) or all(node.fault and node.reason == "WRONG_CLUSTER" for node in self.all)
 
+    def check_cluster(self, what: str) -> None:
+        """Raise Refused if another cluster has served all endpoints for the outage limit, which ends all loops."""
+        if native.monotonic() - self._replaced_at >= self._settings.outage_limit:
+            raise Refused(f"{what}: the endpoints belong to another cluster{self.faults()}; {self._advice()}",
+                          reason="WRONG_CLUSTER")
+
     def close(self) -> None:
         """Close the idle connections."""
         for node in self.all:
@@ -396,21 +403,30 @@ class Nodes:
 
     async def _follow_restore(self) -> bool:
         """Move to the one cluster that was restored from ours, if no node of ours answers. Report whether it has."""
-        old, found = self.cluster, {}
-        if self._settings.cluster or any(not n.fault or n.reason not in (None, "WRONG_CLUSTER") for n in self.all):
-            return False
-        for node in [node for node in self.all if node.reason]:
-            cluster, status = await self.inquire(node, "status", "")
-            if old.partition("/")[0] in [status.get("cluster_id"), *status.get("restored_from", [])]:
-                found[cluster or old] = node
+        old, statuses = self.cluster, await self._other_clusters()
+        found = {cluster or old: node for node, (cluster, status) in statuses.items()
+                 if old.partition("/")[0] in [status.get("cluster_id"), *status.get("restored_from", [])]
+                 and not self._settings.cluster}
+        replaced = not found and sum(bool(status.get("ready")) for _, status in statuses.values()) == len(self.all)
+        self._replaced_at = min(self._replaced_at, native.monotonic()) if replaced else math.inf
         if len(found) == 1 and old not in found and self.cluster == old:
             [(self.cluster, self.current)] = found.items()
             self._served(self.current)
             self._log.report("restored", node=self.current.address, cluster=self.cluster)
         return self.cluster != old
 
+    async def _other_clusters(self) -> dict[Node, tuple[str, Json]]:
+        """Return the cluster and status of each node that responds, or nothing if one of them might be ours."""
+        reasons = {node: node.reason for node in self.all if node.reason is not None}
+        if not all(node.fault for node in self.all) or "WRONG_CLUSTER" not in reasons.values():
+            return {}
+        statuses = {node: await self.inquire(node, "status", "") for node in reasons}
+        ours = any(reason != "WRONG_CLUSTER" and statuses[node][1].get("cluster_id") != ""  # an empty node is nobody's
+                   for node, reason in reasons.items())
+        return {} if ours else statuses
+
     def _served(self, node: Node) -> None:
-        node.fault = ""
+        node.fault, self._replaced_at = "", math.inf
         self.timeouts.served()
 
     def _advice(self) -> str:

@@ -58,6 +58,7 @@ class Retrier:
                 action = action_for(_reason(calls, error), self._established)
                 if action is Action.STOP:
                     raise
+                calls.nodes.check_cluster(self._what)
                 if action is Action.REOPEN and reopen:
                     reopen()
                 if self._reports.allow():

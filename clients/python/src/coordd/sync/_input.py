@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterable, Iterable
 
 from .._core.waiting import Flag
-from ._style import call_program
 
 Items = Iterable[object]
 
@@ -28,7 +27,7 @@ class Input:
 
     def read(self) -> object:
         """Return the next item, or END."""
-        return call_program(next, self._iterator, END)
+        return next(self._iterator, END)
 
     def pause(self) -> None:
         """Do nothing, because threads are preempted."""

@@ -18,7 +18,7 @@ class Event:
         """Initialize the handle. Use `Client.event` instead of calling this directly."""
         self.name = arguments.check_name(name)
         self._runner = runner
-        self._once = operations.Once(f"event {name}", name)
+        self._once = operations.Once(f"event {self.name}", self.name)
 
     def is_set(self) -> bool:
         """Return True if the event is set."""
@@ -52,7 +52,7 @@ class Barrier(_signatures.Barrier):
         self.name = arguments.check_name(name, barrier.NAME_RESERVE)
         self._runner = runner
         self._parties = arguments.check_count("parties", parties)
-        self._rounds = barrier.Rounds(name, parties)
+        self._rounds = barrier.Rounds(self.name, parties)
         self._action = action
         self._timeout = timeout
 
