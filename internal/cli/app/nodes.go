@@ -29,6 +29,7 @@ type Nodes struct {
 	clusterSelected bool             // selectCluster has run
 	cluster         endpoint.Cluster // the expected cluster; zero accepts any
 	excludedSome    bool             // endpoints in other clusters were dropped
+	replaced        time.Time        // since when all endpoints have belonged to an unrelated cluster, or zero
 }
 
 // ErrNotMember indicates that a node has not joined a cluster yet. An [RPC] returns it to fail over to

@@ -13,6 +13,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/retry"
 )
 
 // selectCluster verifies, before the first call, that the endpoints belong to one cluster. If the user
@@ -91,11 +92,14 @@ func awaitConnection(ctx context.Context, conn *grpc.ClientConn) time.Duration {
 }
 
 // FollowRestore switches n to a cluster that was restored from a backup of n's current cluster, as the Go
-// client does. Call it with the error from a failed call. It does nothing if the user has pinned the
-// cluster, or if a node of the old cluster still responds.
-func (n *Nodes) FollowRestore(ctx context.Context, err error) {
-	if !errors.Is(classify(err), client.ErrWrongCluster) || n.app.NamedCluster().ID != "" {
-		return
+// client does. It does not switch if the user has pinned the cluster, or if a node of the old cluster still responds.
+//
+// Call it with the result of each attempt. It returns that result, or an error that ends the loop if all endpoints
+// have belonged to an unrelated cluster for the outage limit.
+func (n *Nodes) FollowRestore(ctx context.Context, action string, err error) error {
+	since, pinned := cmp.Or(n.replaced, time.Now()), n.app.NamedCluster().ID != ""
+	if n.replaced = (time.Time{}); !errors.Is(classify(err), client.ErrWrongCluster) {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.app.ConnectTimeout())
 	defer cancel()
@@ -104,12 +108,21 @@ func (n *Nodes) FollowRestore(ctx context.Context, err error) {
 	for _, conn := range conns {
 		_ = conn.Close() // fails only if it is closed already
 	}
-	if slices.ContainsFunc(answers, func(x endpoint.NodeStatus) bool { return n.cluster.Matches(endpoint.ClusterOf(x.Status)) }) {
-		return
+	isOwn := func(x endpoint.NodeStatus) bool {
+		return x.Status.GetClusterId() != "" && n.cluster.Matches(endpoint.ClusterOf(x.Status))
 	}
-	if next, err := endpoint.Successor(n.cluster, answers); err == nil && next.ID != "" {
+	if next, ambiguous := endpoint.Successor(n.cluster, answers); ambiguous == nil && next.ID != "" && !pinned && !slices.ContainsFunc(answers, isOwn) {
 		n.cluster = next
 	}
+	if len(answers) < len(n.targets) || slices.ContainsFunc(answers, func(x endpoint.NodeStatus) bool { return !x.Replaces(n.cluster, pinned) }) {
+		return err
+	}
+	if n.replaced = since; time.Since(since) < retry.OutageLimit {
+		return err
+	}
+	f := WrongClusterFailure(action, endpoint.ReplacedError(n.cluster, answers))
+	f.Err = retry.ErrClusterReplaced
+	return f
 }
 
 // AnswersOfCluster returns the status responses that came from the given cluster. If no cluster is

@@ -52,7 +52,8 @@ func (w *watcher) run(ctx context.Context) error {
 			fmt.Fprintf(w.app.Stderr, "coordctl: %s: the cluster was replaced and its revisions start at 1; restarting the watch\n", w.action)
 			w.req.After, w.clusterSelected = nil, false
 			continue
-		case !w.retrier.Survives(err):
+		}
+		if err = w.FollowRestore(ctx, w.action, err); !w.retrier.Survives(err) {
 			return err
 		}
 		if w.failures++; w.failures == 1 {
@@ -103,7 +104,7 @@ func (w *watcher) follow(ctx context.Context, try *Attempt) error {
 		if err := w.handle(ctx, r, restarted || r.GetSkipped() > 0); err != nil {
 			return err
 		}
-		w.started, try.Final, w.failures = true, true, 0
+		w.started, try.Final, w.failures, w.replaced = true, true, 0, time.Time{}
 		w.retrier.Succeeded()
 		w.req.After = new(max(w.req.GetAfter(), r.GetRevision()))
 		try.Idle.Reset(watchIdleTimeout)

@@ -15,6 +15,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/clitest"
+	"coordd.dev/internal/retry"
 )
 
 func TestRetrier(t *testing.T) {
@@ -49,22 +50,47 @@ func TestRetrier(t *testing.T) {
 	}
 }
 
-// A restoredNode belongs to a cluster that was restored from a backup of the cluster "old".
-type restoredNode struct {
+// A statusNode only reports its status.
+type statusNode struct {
 	coordv1.UnimplementedClusterServiceServer
+	status *coordv1.StatusResponse
 }
 
-func (restoredNode) Status(context.Context, *coordv1.StatusRequest) (*coordv1.StatusResponse, error) {
-	return &coordv1.StatusResponse{ClusterId: "new", ProcessId: "p", RestoredFrom: []string{"old"}}, nil
+func (n statusNode) Status(context.Context, *coordv1.StatusRequest) (*coordv1.StatusResponse, error) {
+	return n.status, nil
 }
 
 func TestFollowRestore(t *testing.T) {
-	addr := clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, restoredNode{}) })
-	for _, tt := range []struct{ own, pinned, want string }{{"old", "", "new"}, {"old", "old", "old"}, {"other", "", "other"}} {
-		n := &Nodes{app: &App{Timeout: Duration(time.Hour), tls: tlsFlags{cluster: tt.pinned}}, targets: []string{addr}}
+	serve := func(status *coordv1.StatusResponse) string {
+		return clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, statusNode{status: status}) })
+	}
+	restored := serve(&coordv1.StatusResponse{ClusterId: "new", ProcessId: "p", RestoredFrom: []string{"old"}, Ready: true})
+	unready := serve(&coordv1.StatusResponse{ClusterId: "new", ProcessId: "q"})
+	empty := serve(&coordv1.StatusResponse{ProcessId: "r"})
+	for _, tt := range []struct {
+		targets, own, pinned string
+		want                 string
+		ends                 bool // once the outage limit has passed
+	}{
+		{restored, "old", "", "new", false},
+		{restored, "old", "old", "old", true},
+		{restored, "other", "", "other", true},
+		{unready, "other", "", "other", false},
+		{restored + "," + clitest.UnusedAddress(t), "other", "", "other", false},
+		{restored + "," + empty, "old", "", "new", false},
+	} {
+		n := &Nodes{app: &App{Timeout: Duration(time.Hour), tls: tlsFlags{cluster: tt.pinned}}, targets: strings.Split(tt.targets, ",")}
 		n.cluster.ID = tt.own
-		if n.FollowRestore(t.Context(), client.ErrWrongCluster); n.cluster.ID != tt.want {
-			t.Errorf("%+v: got cluster %s", tt, n.cluster)
+		var r Retrier
+		r.Succeeded()
+		if err := n.FollowRestore(t.Context(), "watch", client.ErrWrongCluster); n.cluster.ID != tt.want || !r.Survives(err) {
+			t.Errorf("%+v: got cluster %s and %v", tt, n.cluster, err)
+		}
+		if !n.replaced.IsZero() {
+			n.replaced = n.replaced.Add(-retry.OutageLimit)
+		}
+		if err := n.FollowRestore(t.Context(), "watch", client.ErrWrongCluster); r.Survives(err) == tt.ends {
+			t.Errorf("%+v: after the outage limit, got %v", tt, err)
 		}
 	}
 }

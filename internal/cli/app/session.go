@@ -98,6 +98,7 @@ func SessionError(action string, err error) error {
 		{client.ErrBusy, ExitHeld, ""},
 		{client.ErrNotFound, ExitNotFound, ""},
 		{client.ErrClosed, ExitRefused, ""},
+		{client.ErrWrongCluster, ExitRefused, ""},
 		{client.ErrMismatch, ExitRefused, ""},
 		{client.ErrInvalid, ExitRefused, ""},
 		{client.ErrLimit, ExitRefused, ""},

@@ -84,6 +84,7 @@ Exit codes without --ack:
     6  cluster unavailable
    76  outcome unknown: an outage may have lost an element
   124  timed out (with -w)
+  125  another failure, such as an error writing the output
 
 The rest of this description, including the exit codes below, applies to --ack. If the
 channel is closed and empty, the exit code in that mode is 75 (or 0 with --follow).
@@ -198,6 +199,9 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 		ok, err := next(ctx, channel(), obstacle)
 		for err != nil && r.mayRetry(ctx, &capacity, began, err) {
 			ok, err = next(ctx, channel(), obstacle)
+		}
+		if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitFailed { // that code means a drained channel
+			f.Code = app.ExitCoordctl
 		}
 		if err != nil {
 			return app.WithMismatchHint(err, "channel", r.name)

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -46,4 +47,30 @@ func TestOutageIsNotATimeout(t *testing.T) {
 			})
 		}
 	}
+}
+
+// recv exits with 1 only for a drained channel.
+func TestRecvFailureIsNotADrainedChannel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := coordtest.New(t)
+		c := cluster.Dial(client.WithTTL(time.Hour))
+		queue := client.NewChan[[]byte](c, "x", 1, client.WithCodec(client.Raw()))
+		_, broken := io.Pipe()
+		_ = broken.Close()
+		recv := func(want int) {
+			t.Helper()
+			f := &recvFlags{Flags: new(run.Flags), capacity: 1, codec: "raw", count: 1}
+			r := &receiver{App: &app.App{Stdout: broken, Stderr: io.Discard}, recvFlags: f, waitFlags: waitFlags{wait: app.Duration(time.Minute)}, name: "x"}
+			if err := r.run(t.Context(), c); app.AsFailure(err).Code != want {
+				t.Errorf("%v: exit code %d, want %d", err, app.AsFailure(err).Code, want)
+			}
+		}
+		queue.Send([]byte("element"))
+		recv(app.ExitCoordctl)
+		time.AfterFunc(time.Second, func() { cluster.Pause(c) })
+		recv(app.ExitUnknown)
+		cluster.Resume(c)
+		queue.Close()
+		recv(app.ExitFailed)
+	})
 }

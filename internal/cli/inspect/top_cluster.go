@@ -23,8 +23,7 @@ type topCluster struct {
 }
 
 func (c *topCluster) Read(ctx context.Context, call top.Call) error {
-	err := c.reader.Call(ctx, "top", call)
-	c.reader.FollowRestore(ctx, err)
+	err := c.reader.FollowRestore(ctx, "top", c.reader.Call(ctx, "top", call))
 	f, ok := errors.AsType[*app.Failure](err)
 	if !ok || c.route.Load() == nil {
 		return err

@@ -44,7 +44,7 @@ func (o *observer) printShards(ctx context.Context) error {
 	s := &shardObserver{observer: o, nodes: nodes}
 	var retrier app.Retrier
 	for outages := 0; ctx.Err() == nil; _ = app.Sleep(ctx, app.QuietPeriod) {
-		err := s.show(ctx)
+		err := nodes.FollowRestore(ctx, s.title(), s.show(ctx))
 		if err == nil {
 			retrier.Succeeded()
 			outages, err = 0, nodes.Stream(ctx, s.title(), s.follow)
@@ -55,7 +55,6 @@ func (o *observer) printShards(ctx context.Context) error {
 			if !retrier.Retry(ctx, s.Log(), s.title(), err) {
 				return err
 			}
-			nodes.FollowRestore(ctx, err)
 		case s.shown == "":
 			return err
 		default:
