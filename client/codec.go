@@ -1,8 +1,8 @@
 package client
 
 import (
+	"cmp"
 	"encoding"
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"strconv"
@@ -14,7 +14,7 @@ import (
 // package provides [JSON] and [Raw], and package client/protocodec supports protobuf messages.
 //
 // [Map.CompareAndSwap] and [Map.CompareAndDelete] compare encoded bytes, so they require a
-// deterministic codec. Only with [JSON] do they also accept other encodings of the same value.
+// deterministic codec.
 type Codec interface {
 	// Name returns the codec's name, which must be 1 to 64 bytes long. The cluster stores the name
 	// with the object and rejects clients that use a different codec.
@@ -25,27 +25,8 @@ type Codec interface {
 	Unmarshal(data []byte, v any) error
 }
 
-// JSON returns the default codec, which uses encoding/json.
-//
-// JSON encoding silently drops some data, such as unexported fields. The client therefore checks the
-// values that it encodes. If encoding drops all of a value's contents, the client returns
-// [ErrInvalid]. It returns the same error for a value that cannot be decoded again, such as a non-nil
-// error. If encoding drops only part of a value, the client logs a warning once per type.
-//
-// A type with custom marshalers needs both MarshalJSON and UnmarshalJSON, or both of their text
-// counterparts. Give MarshalJSON a value receiver, unless you only ever pass pointers. The client
-// decodes a sample of the values that it encodes, and logs a warning once per type if one does not
-// survive the round trip. It still sends the value, because the receiver might use another type.
-func JSON() Codec { return jsonCodec{} }
-
-// Raw returns a codec that stores []byte and string values unchanged.
+// Raw returns a codec that stores []byte and string values unchanged. It decodes into an any as a []byte.
 func Raw() Codec { return rawCodec{} }
-
-type jsonCodec struct{}
-
-func (jsonCodec) Name() string                       { return "json" }
-func (jsonCodec) Marshal(v any) ([]byte, error)      { return json.Marshal(v) }
-func (jsonCodec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
 
 type rawCodec struct{}
 
@@ -82,25 +63,29 @@ func (h handleConfig) codecOrJSON() Codec {
 	return h.codec
 }
 
+// jsonTypes is unused.
+type jsonTypes struct{}
+
 // encode converts v to the bytes that the cluster stores.
-func encode[T any](s *session, c Codec, v T) ([]byte, error) {
-	b, err := c.Marshal(v)
-	if err != nil {
-		return nil, fmt.Errorf("%w: encode as %s: %w", ErrInvalid, c.Name(), err)
+func encode[T any](_ *session, c Codec, v T) (b []byte, err error) {
+	if c == JSON() {
+		b, err = c.Marshal(new(v)) // a pointer preserves the static type, and makes v addressable
+	} else {
+		b, err = c.Marshal(v)
 	}
-	if len(b) > core.MaxElement {
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w: encode as %s: %w", ErrInvalid, c.Name(), err)
+	case len(b) > core.MaxElement:
 		return nil, fmt.Errorf("%w: the value is %d bytes long (maximum %d)", ErrInvalid, len(b), core.MaxElement)
 	}
-	if _, isJSON := c.(jsonCodec); isJSON {
-		err = checkJSON(s, v, b)
-	}
-	return b, err
+	return b, nil
 }
 
 // decode is the inverse of encode. It can fail, because another program might have stored the value.
 func decode[T any](c Codec, data []byte) (v T, err error) {
 	if err := c.Unmarshal(data, &v); err != nil {
-		return v, fmt.Errorf("decode as %s: %w", c.Name(), err)
+		return v, &DecodeError{Data: data, Err: fmt.Errorf("decode as %s: %w", c.Name(), err)}
 	}
 	return v, nil
 }
@@ -113,7 +98,10 @@ func validateCodec(c Codec) error {
 }
 
 // encodeKey converts a map key to text, in the same way that encoding/json encodes object keys.
-func encodeKey(key any) (string, error) {
+func encodeKey[K comparable](key K) (string, error) {
+	if _, isString := any(key).(string); !isString && reflect.TypeFor[K]().Kind() == reflect.Interface {
+		return "", fmt.Errorf("%w: a key of type %T would be read back as a string; pass a string, or give the Map a concrete key type", ErrInvalid, key)
+	}
 	s, err := textOfKey(key)
 	switch {
 	case err != nil:
@@ -126,18 +114,16 @@ func encodeKey(key any) (string, error) {
 
 func textOfKey(key any) (string, error) {
 	v := reflect.ValueOf(key)
-	if v.IsValid() && v.Kind() == reflect.String {
+	if v.Kind() == reflect.String {
 		return v.String(), nil
 	}
 	if t, ok := key.(encoding.TextMarshaler); ok {
 		b, err := t.MarshalText()
-		if err != nil {
+		place := jsonPlace{t: indirect(v.Type()), addressable: true, untyped: true, key: true}
+		if err := cmp.Or(err, place.verdict().err); err != nil {
 			return "", fmt.Errorf("%w: encode key: %w", ErrInvalid, err)
 		}
 		return string(b), nil
-	}
-	if !v.IsValid() {
-		return "", fmt.Errorf("%w: a key cannot be nil", ErrInvalid)
 	}
 	switch {
 	case v.CanInt():
@@ -148,38 +134,30 @@ func textOfKey(key any) (string, error) {
 	return "", fmt.Errorf("%w: a key must be a string, an integer or an encoding.TextMarshaler, not a %T", ErrInvalid, key)
 }
 
-// decodeKey is the inverse of encodeKey. The keys of a Map[any, V] become strings.
+// decodeKey is the inverse of encodeKey.
 func decodeKey[K comparable](text string) (key K, err error) {
 	v := reflect.ValueOf(&key).Elem()
-	if v.Kind() == reflect.String {
+	_, marshals := any(key).(encoding.TextMarshaler)
+	switch unmarshaler, unmarshals := any(&key).(encoding.TextUnmarshaler); {
+	case v.Kind() == reflect.String:
 		v.SetString(text)
-		return key, nil
-	}
-	if t, ok := any(&key).(encoding.TextUnmarshaler); ok {
-		if err := t.UnmarshalText([]byte(text)); err != nil {
-			return key, fmt.Errorf("decode key %q: %w", text, err)
-		}
-		return key, nil
-	}
-	switch {
-	case v.Kind() == reflect.Interface:
-		if s, ok := any(text).(K); ok {
-			return s, nil
-		}
-	case v.CanInt():
-		n, err := strconv.ParseInt(text, 10, v.Type().Bits())
+	case v.Kind() == reflect.Interface && v.NumMethod() == 0:
+		v.Set(reflect.ValueOf(text))
+	case marshals && unmarshals:
+		err = unmarshaler.UnmarshalText([]byte(text))
+	case !marshals && v.CanInt():
+		var n int64
+		n, err = strconv.ParseInt(text, 10, v.Type().Bits())
 		v.SetInt(n)
-		if err != nil {
-			return key, fmt.Errorf("decode key: %w", err)
-		}
-		return key, nil
-	case v.CanUint():
-		n, err := strconv.ParseUint(text, 10, v.Type().Bits())
+	case !marshals && v.CanUint():
+		var n uint64
+		n, err = strconv.ParseUint(text, 10, v.Type().Bits())
 		v.SetUint(n)
-		if err != nil {
-			return key, fmt.Errorf("decode key: %w", err)
-		}
-		return key, nil
+	default:
+		err = fmt.Errorf("%w: %v needs both MarshalText and UnmarshalText", ErrInvalid, v.Type())
 	}
-	return key, fmt.Errorf("%w: decode key %q into %T", ErrInvalid, text, key)
+	if err != nil {
+		err = fmt.Errorf("decode key: %w", err)
+	}
+	return key, err
 }

@@ -90,7 +90,7 @@ func NewFlight[T any](c *Client, name string, opts ...HandleOption) *Flight[T] {
 // t. If f is still running 5 s after such a loss, only the call that supplied f keeps waiting for it.
 // All other callers continue with a new run.
 func (g *Flight[T]) Do(ctx context.Context, key string, f func(ctx context.Context, t Token) (T, error)) (T, error) {
-	var zero, v T
+	var zero T
 	if g.group.session == nil {
 		panicZero("Flight", "NewFlight")
 	}
@@ -100,15 +100,12 @@ func (g *Flight[T]) Do(ctx context.Context, key string, f func(ctx context.Conte
 		if err != nil {
 			return nil, err
 		}
-		return encodeFlightValue(g.group.session, op, v)
+		return encodeFlightValue(op, v)
 	})
 	if err != nil {
 		return zero, err
 	}
-	if err := unmarshal(value, &v); err != nil {
-		return zero, opError(op, err)
-	}
-	return v, nil
+	return decodeResult[T](op, value)
 }
 
 // A flightGroup is the non-generic part of a Flight.
@@ -121,10 +118,13 @@ type flightGroup struct {
 	calls map[string]*flightCall // by key; each has a waiting caller or a running function
 }
 
+// A flightFunc runs the user's function, and returns the encoded result.
+type flightFunc func(ctx context.Context, t Token) ([]byte, error)
+
 // A flightCaller represents one call to Do.
 type flightCaller struct {
 	ctx    context.Context //nolint:containedctx // f gets its values
-	f      onceFunc
+	f      flightFunc
 	number uint64            // join order, starting at 1
 	place  *list.Element     // entry in flightCall.callers, or nil once removed; guarded by flightGroup.mu
 	result chan flightResult // buffered
@@ -138,7 +138,7 @@ type flightResult struct {
 	evicted  bool // the caller must join another flightCall
 }
 
-func (g *flightGroup) do(ctx context.Context, op, key string, f onceFunc) (json.RawMessage, error) {
+func (g *flightGroup) do(ctx context.Context, op, key string, f flightFunc) (json.RawMessage, error) {
 	once := &Once{session: g.session, ref: Ref{Kind: KindOnce, Name: g.name + "/" + key}, cfg: g.cfg}
 	request := once.arm(coordv1.Side_SIDE_UNSPECIFIED).request
 	switch err := cmp.Or(checkName(g.name), request.invalid, checkSelfDeadlock(ctx, g.session, request)); {
@@ -162,10 +162,10 @@ func (g *flightGroup) do(ctx context.Context, op, key string, f onceFunc) (json.
 
 // The clients for all languages encode a flight's result as {"value": ...} or {"error": "..."}.
 
-func encodeFlightValue[T any](s *session, op string, v T) ([]byte, error) {
-	value, err := marshal(s, v)
+func encodeFlightValue[T any](op string, v T) ([]byte, error) {
+	value, err := encodeResult(v)
 	if err != nil {
-		return nil, opError(op, fmt.Errorf("encode the value: %w", err))
+		return nil, opError(op, err)
 	}
 	data := fmt.Appendf(nil, `{"value":%s}`, value)
 	if excess := len(data) - core.MaxResult; excess > 0 {

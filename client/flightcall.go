@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/clientsession"
 )
 
@@ -304,13 +303,13 @@ func (c *flightCall) run(ctx context.Context, h *hold) (run flightRun) {
 	var err error
 	if failure == nil {
 		run.result = decodeFlightResult(c.once.ref, data)
-		if err = h.completeOnce(ctx, data, coordv1.OnceEnd_ONCE_END_RETURNED, c.group.cfg.keep); errors.Is(err, ErrLimit) {
+		if err = h.completeOnce(ctx, data, c.group.cfg.keep); errors.Is(err, ErrLimit) {
 			failure = err // share the error, or every waiter would rerun the function and hit the same limit
 		}
 	}
 	if failure != nil {
 		run.result = flightResult{err: failure}
-		err = h.completeOnce(ctx, encodeFlightError(failure), coordv1.OnceEnd_ONCE_END_RETURNED, shortestKeep)
+		err = h.completeOnce(ctx, encodeFlightError(failure), shortestKeep)
 	}
 	switch {
 	case err == nil:

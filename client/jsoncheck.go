@@ -2,153 +2,218 @@ package client
 
 import (
 	"cmp"
-	"errors"
+	"encoding"
+	"encoding/json/v2"
 	"fmt"
 	"reflect"
+	"runtime"
+	"slices"
 	"strings"
-	"unicode/utf8"
+	"sync"
 )
 
-// maxCheckedDepth limits the recursion depth of checkJSON. Successful encoding does not rule out
-// cycles: encoding/json skips some fields, and those fields might contain a cycle.
-const maxCheckedDepth = 100
+// This file decides from a type's definition whether JSON preserves its values.
 
-// checkJSON checks whether information was lost when v was encoded as JSON. The data argument is the
-// encoded value. checkJSON returns an error if all of v's contents were lost, or if the JSON cannot be
-// decoded into v's type. If only part of v was lost, it logs a warning once per type.
-//
-// A loss caused by a custom marshaler is only ever a warning, because the marshaler might be encoding
-// for a receiver with another type or in another language.
-func checkJSON[T any](s *session, v T, data []byte) error {
-	loss := jsonLoss{types: &s.conn.jsonTypes}
-	static, value := reflect.TypeFor[T](), reflect.ValueOf(v)
-	loss.walk(value, static.Kind() == reflect.Interface, 0)
-	if loss.suspect || static.Kind() == reflect.Interface && static.NumMethod() > 0 {
-		if _, err := decodeCopy[T](data); err != nil && !errors.Is(err, errMarshalerPanicked) {
-			return fmt.Errorf("%w: a %v could not be decoded (%w); send an error as a string, use a concrete type instead of "+
-				"an interface, use a pointer to a type such as big.Int, or %s", ErrInvalid, static, err, marshalerAdvice)
+// A jsonPlace is a type, together with the circumstances that affect how encoding/json treats it.
+type jsonPlace struct {
+	t           reflect.Type
+	addressable bool // marshalers with a pointer receiver are called
+	untyped     bool // the receiver decodes the value into an interface, so unmarshalers are not called
+	key         bool // the value is a map key, so only text marshalers are called
+}
+
+// A jsonVerdict says whether the values of a type may be encoded, and what remains to be checked for each value.
+type jsonVerdict struct {
+	err          error // why the type is refused, and how to fix it
+	hasInterface bool  // see checkInterfaces
+	roundTrip    bool  // an unmarshaler has to read an encoding that its own type does not define
+}
+
+var jsonVerdicts sync.Map //nolint:gochecknoglobals // caches a pure function from jsonPlace to *jsonVerdict
+
+func (p jsonPlace) verdict() *jsonVerdict {
+	cached, ok := jsonVerdicts.Load(p)
+	if !ok {
+		c := typeCheck{seen: map[jsonPlace]bool{}}
+		c.err = c.visit(p)
+		cached, _ = jsonVerdicts.LoadOrStore(p, new(c.jsonVerdict))
+	}
+	return cached.(*jsonVerdict)
+}
+
+// A typeCheck computes a jsonVerdict by visiting the types that encoding/json would visit.
+type typeCheck struct {
+	jsonVerdict
+	seen map[jsonPlace]bool
+}
+
+func (c *typeCheck) visit(p jsonPlace) error {
+	if c.seen[p] {
+		return nil
+	}
+	c.seen[p] = true
+	switch kind := p.t.Kind(); {
+	case p.key && (kind == reflect.Interface || kind == reflect.Pointer):
+		return fmt.Errorf("JSON cannot restore a map key of type %v; use strings or integers as keys", p.t)
+	case kind == reflect.Interface:
+		c.hasInterface = true
+		return nil
+	case kind == reflect.Pointer:
+		return c.visit(jsonPlace{t: p.t.Elem(), addressable: true, untyped: p.untyped})
+	}
+	switch marshaler, unmarshaler := p.methods(); {
+	case marshaler.needsPointer && !p.addressable:
+		return fmt.Errorf("JSON ignores the marshaler of a %v in a map or an interface; use a *%[1]v, or give the marshaler a value receiver", p.t)
+	case marshaler.inherited || unmarshaler.inherited:
+		return c.visitInherited(p, marshaler, unmarshaler)
+	case marshaler.declared && !unmarshaler.declared && !p.untyped:
+		return fmt.Errorf("%v has a marshaler but no unmarshaler; add UnmarshalJSON or UnmarshalText, "+
+			"or send a json.RawMessage if the receiver uses another type", p.t)
+	case marshaler.declared:
+		return nil
+	case unmarshaler.declared:
+		c.roundTrip = true
+	}
+	return c.visitContents(p)
+}
+
+// visitContents visits the parts of a type that has no marshaler.
+func (c *typeCheck) visitContents(p jsonPlace) error {
+	switch p.t.Kind() {
+	case reflect.Struct:
+		return c.visitFields(p, map[any]bool{p.t: true})
+	case reflect.Slice, reflect.Array:
+		return c.visit(jsonPlace{t: p.t.Elem(), addressable: p.addressable || p.t.Kind() == reflect.Slice, untyped: p.untyped})
+	case reflect.Map:
+		return cmp.Or(c.visit(jsonPlace{t: p.t.Key(), untyped: p.untyped, key: true}), c.visit(jsonPlace{t: p.t.Elem(), untyped: p.untyped}))
+	default:
+		return nil
+	}
+}
+
+// visitInherited visits a struct that gets a marshaler or an unmarshaler from an embedded field. That method knows
+// nothing about the struct's other fields.
+func (c *typeCheck) visitInherited(p jsonPlace, marshaler, unmarshaler jsonMethod) error {
+	const advice = "give the embedded field a name, or implement both MarshalJSON and UnmarshalJSON"
+	fields := slices.Collect(p.t.Fields())
+	embedded := fields[slices.IndexFunc(fields, func(f reflect.StructField) bool {
+		return f.Anonymous && slices.ContainsFunc([]reflect.Type{marshaler.iface, unmarshaler.iface}, func(iface reflect.Type) bool {
+			return iface != nil && (f.Type.Implements(iface) || reflect.PointerTo(f.Type).Implements(iface))
+		})
+	})]
+	for _, f := range fields {
+		if f.Name != embedded.Name && holdsData(p.t, f) {
+			return fmt.Errorf("JSON omits the field %s of %v, which inherits the JSON methods of %v; %s", f.Name, p.t, embedded.Type, advice)
 		}
 	}
-	switch {
-	case loss.what == "" && !loss.custom:
-		return nil
-	case loss.what != "" && !loss.survives:
-		return fmt.Errorf("%w: a %T would arrive empty, because JSON %s", ErrInvalid, v, loss.what)
+	if kind := embedded.Type.Kind(); (kind == reflect.Pointer || kind == reflect.Interface) && !unmarshaler.declared && !p.untyped {
+		return fmt.Errorf("JSON cannot allocate the %v that is embedded in %v; %s", embedded.Type, p.t, advice)
 	}
-	t := loss.types.of(value.Type())
-	if loss.what == "" && !t.warnedOfLoss.Load() && (t.isSampled() || loss.novel) {
-		loss.what = roundTripLoss(loss.types, v, data)
-	}
-	if loss.what != "" && !t.warnedOfLoss.Swap(true) {
-		s.cfg.network.logger.Warn("part of a value is lost in encoding", "type", value.Type().String(), "reason", "JSON "+loss.what)
+	mixed := marshaler.declared || unmarshaler.declared
+	c.roundTrip = c.roundTrip || mixed
+	return c.visit(jsonPlace{t: embedded.Type, addressable: p.addressable, untyped: p.untyped || mixed, key: p.key})
+}
+
+// visitFields visits a struct's fields. The taken map has the JSON names and the embedded types that the
+// object already contains.
+func (c *typeCheck) visitFields(p jsonPlace, taken map[any]bool) (err error) {
+	for f := range p.t.Fields() {
+		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+		t := indirect(f.Type)
+		var member any = cmp.Or(name, f.Name)
+		if t.Kind() == reflect.Struct && (f.Anonymous && name == "" || options == "embed") {
+			member = t
+		}
+		switch {
+		case !holdsData(p.t, f):
+			continue
+		case !f.IsExported() && (!f.Anonymous || t.Kind() != reflect.Struct):
+			return fmt.Errorf("JSON omits the unexported field %s of %v; %s", f.Name, p.t, unexportedAdvice(p.t))
+		case !f.IsExported() && t != f.Type && !p.untyped:
+			return fmt.Errorf("JSON cannot allocate the %v that is embedded in %v; embed it by value, or export its type", f.Type, p.t)
+		case taken[member]:
+			return fmt.Errorf("JSON keeps at most one of the fields named %v, one of which is in %v; give them different names with json tags", member, p.t)
+		}
+		taken[member] = true
+		if member == t {
+			err = c.visitFields(jsonPlace{t: t, addressable: p.addressable || t != f.Type, untyped: p.untyped}, taken)
+		} else {
+			err = c.visit(jsonPlace{t: f.Type, addressable: p.addressable, untyped: p.untyped})
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// A jsonLoss records which parts of a value encoding/json drops. Fields with a "-" tag are assumed to
-// be omitted on purpose. Custom marshalers are left to roundTripLoss.
-type jsonLoss struct {
-	types    *jsonTypes
-	custom   bool   // some part has a custom marshaler or unmarshaler
-	novel    bool   // setsNewField returned true for one of those parts
-	survives bool   // at least some content is encoded
-	suspect  bool   // the JSON may not be decodable
-	what     string // describes the first loss and how to fix it
+// holdsData reports whether f is part of its struct's content, unlike a lock or a field that is omitted on purpose.
+func holdsData(owner reflect.Type, f reflect.StructField) bool {
+	t := indirect(f.Type)
+	isLock := t.PkgPath() == "sync" && t.Name() != "Map"
+	isBookkeeping := (f.Name == "state" || f.Name == "sizeCache" || f.Name == "unknownFields") && isProtobuf(owner)
+	return f.Tag.Get("json") != "-" && f.Name != "_" && f.Type.Size() > 0 && !isLock && !isBookkeeping
 }
 
-// walk visits the parts of v that encoding/json encodes. The untyped flag means that v will be decoded
-// into an interface value.
-func (l *jsonLoss) walk(v reflect.Value, untyped bool, depth int) {
-	if !v.IsValid() || depth > maxCheckedDepth {
-		l.survives = true
-		return
-	}
-	t := l.types.of(v.Type())
-	if t.isCustom() {
-		l.custom, l.novel = true, t.setsNewField(v) || l.novel
-	}
-	switch kind := v.Kind(); {
-	case kind == reflect.Interface:
-		l.suspect = l.suspect || !v.IsNil() && v.Type().NumMethod() > 0
-		l.walk(v.Elem(), true, depth+1)
-	case kind == reflect.Pointer:
-		l.walk(v.Elem(), untyped, depth+1)
-	case t.usesMarshaler(v):
-		l.survives = true
-	case kind == reflect.Struct:
-		l.suspect = l.suspect || t.pointerMarshals // for example, big.Int's marshaler has a pointer receiver
-		l.walkFields(v, untyped, depth, map[string]bool{})
-	case kind == reflect.Map && v.Len() > 0:
-		for key, element := range v.Seq2() {
-			l.walk(key, false, depth+1)
-			l.walk(element, untyped, depth+1)
-		}
-	case (kind == reflect.Slice || kind == reflect.Array) && v.Len() > 0 && !l.isByte(v.Type().Elem()):
-		for i := range v.Len() {
-			l.walk(v.Index(i), untyped, depth+1)
-		}
-	default:
-		l.survives = true
-		l.what = cmp.Or(l.what, scalarLoss(v, untyped))
-	}
-}
-
-func (l *jsonLoss) isByte(t reflect.Type) bool {
-	return t.Kind() == reflect.Uint8 && !l.types.of(t).isCustom()
-}
-
-func scalarLoss(v reflect.Value, untyped bool) string {
-	const exact = 1 << 53
+func unexportedAdvice(t reflect.Type) string {
 	switch {
-	case v.Kind() == reflect.String && !utf8.ValidString(v.String()):
-		return "replaces invalid UTF-8; send a []byte"
-	case untyped && (v.CanInt() && (v.Int() > exact || v.Int() < -exact) || v.CanUint() && v.Uint() > exact):
-		return "rounds a large integer that is decoded into an interface; use a concrete type"
+	case isProtobuf(t):
+		return "use package protocodec"
+	case reflect.PointerTo(t).Implements(reflect.TypeFor[error]()):
+		return "send an error as a string"
 	}
-	return ""
+	return `export it, tag it json:"-" if it may be lost, or implement both MarshalJSON and UnmarshalJSON; ` +
+		"if the type is not yours, send a string or your own struct instead"
 }
 
-// walkFields visits a struct's fields. The names map tracks the JSON keys used so far, including those
-// of embedded structs.
-func (l *jsonLoss) walkFields(v reflect.Value, untyped bool, depth int, names map[string]bool) {
-	guarded := false // other goroutines may be writing the unexported fields
-	for field, value := range v.Fields() {
-		tag, t := field.Tag.Get("json"), field.Type
-		name, _, _ := strings.Cut(tag, ",")
-		if t.Kind() == reflect.Pointer {
-			t = t.Elem()
-		}
-		switch embedded := field.Anonymous && t.Kind() == reflect.Struct; {
-		case t.PkgPath() == "sync" && t.Name() != "Map":
-			guarded = v.CanAddr()
-		case tag == "-", field.Name == "_":
-		case embedded && name == "":
-			if value = reflect.Indirect(value); value.IsValid() && depth < maxCheckedDepth {
-				l.suspect = l.suspect || t != field.Type && !field.IsExported()
-				l.walkFields(value, untyped, depth+1, names)
-			}
-		case !field.IsExported() && !embedded:
-			if l.what == "" && !isProtobuf(v.Type()) && (guarded || !value.IsZero()) {
-				l.what = fmt.Sprintf(`omits the unexported field %s of %v; export it, tag it json:"-", or %s`, field.Name, v.Type(), l.remedy(v.Type()))
-			}
-		case names[cmp.Or(name, field.Name)]:
-			l.what = cmp.Or(l.what, "keeps at most one of the fields named "+cmp.Or(name, field.Name)+"; give them different tags")
-		default:
-			names[cmp.Or(name, field.Name)] = true
-			l.walk(value, untyped, depth+1)
-		}
-	}
-}
-
-// remedy says how to make encoding/json use a marshaler for t.
-func (l *jsonLoss) remedy(t reflect.Type) string {
-	if l.types.of(t).pointerMarshals {
-		return fmt.Sprintf("use a *%v, because its marshaler has a pointer receiver", t)
-	}
-	return marshalerAdvice
-}
-
-// isProtobuf reports whether t is a generated message, whose unexported fields are caches.
 func isProtobuf(t reflect.Type) bool {
 	return reflect.PointerTo(t).Implements(reflect.TypeFor[interface{ ProtoMessage() }]())
+}
+
+func indirect(t reflect.Type) reflect.Type {
+	if t.Kind() == reflect.Pointer {
+		return t.Elem()
+	}
+	return t
+}
+
+// A jsonMethod describes a marshaler or an unmarshaler. The zero value means that the type has none.
+type jsonMethod struct {
+	iface               reflect.Type
+	declared, inherited bool // by the type itself, or from an embedded field
+	needsPointer        bool
+}
+
+// methods returns the methods that encoding/json chooses for p.
+func (p jsonPlace) methods() (marshaler, unmarshaler jsonMethod) {
+	marshalers := []reflect.Type{reflect.TypeFor[encoding.TextAppender](), reflect.TypeFor[encoding.TextMarshaler]()}
+	unmarshalers := []reflect.Type{reflect.TypeFor[encoding.TextUnmarshaler]()}
+	if !p.key {
+		marshalers = slices.Insert(marshalers, 0, reflect.TypeFor[json.MarshalerTo](), reflect.TypeFor[json.Marshaler]())
+		unmarshalers = slices.Insert(unmarshalers, 0, reflect.TypeFor[json.UnmarshalerFrom](), reflect.TypeFor[json.Unmarshaler]())
+	} else if p.t.Kind() == reflect.String {
+		marshalers = nil // such a key is written as it is
+	}
+	if p.untyped {
+		unmarshalers = nil
+	}
+	return firstMethod(p.t, marshalers), firstMethod(p.t, unmarshalers)
+}
+
+// firstMethod describes the method of the first interface that t or *t implements.
+func firstMethod(t reflect.Type, ifaces []reflect.Type) jsonMethod {
+	for _, iface := range ifaces {
+		for _, receiver := range []reflect.Type{t, reflect.PointerTo(t)} {
+			if !receiver.Implements(iface) {
+				continue
+			}
+			// Package reflect does not say whether a method is promoted, but only then does the compiler generate it.
+			m, _ := receiver.MethodByName(iface.Method(0).Name)
+			f := runtime.FuncForPC(m.Func.Pointer())
+			file, _ := f.FileLine(f.Entry())
+			inherited := t.Kind() == reflect.Struct && file == "<autogenerated>"
+			return jsonMethod{iface: iface, declared: !inherited, inherited: inherited, needsPointer: receiver != t}
+		}
+	}
+	return jsonMethod{}
 }

@@ -3,7 +3,6 @@ package client
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"iter"
 	"math/big"
@@ -11,32 +10,6 @@ import (
 )
 
 // This file compares a JSON document with what remains of it after decoding.
-
-var errMarshalerPanicked = errors.New("a marshaler panicked")
-
-// recoverMarshaler turns a panic into an error. The client's checks call the user's marshalers with
-// input that the program itself might never pass to them.
-func recoverMarshaler(err *error) {
-	if p := recover(); p != nil {
-		*err = fmt.Errorf("%w: %v", errMarshalerPanicked, p)
-	}
-}
-
-// decodeCopy decodes a copy of data, because an UnmarshalJSON method might modify its argument.
-func decodeCopy[T any](data []byte) (v T, err error) {
-	defer recoverMarshaler(&err)
-	err = json.Unmarshal(bytes.Clone(data), &v)
-	return v, err
-}
-
-// reencode decodes data into a T and encodes the result.
-func reencode[T any](data []byte) (v T, encoded []byte, err error) {
-	defer recoverMarshaler(&err)
-	if v, err = decodeCopy[T](data); err == nil {
-		encoded, err = json.Marshal(v)
-	}
-	return v, encoded, err
-}
 
 // A jsonPart is a value at any depth of a JSON document.
 type jsonPart struct {
@@ -47,8 +20,8 @@ type jsonPart struct {
 }
 
 // jsonParts yields the parts of a valid document, parents first. Unlike decoding into an any, it
-// preserves duplicate keys and exact numbers. Paths include array indexes only if ordered is set.
-func jsonParts(data []byte, ordered bool) iter.Seq[jsonPart] {
+// preserves duplicate keys and exact numbers.
+func jsonParts(data []byte) iter.Seq[jsonPart] {
 	return func(yield func(jsonPart) bool) {
 		d := json.NewDecoder(bytes.NewReader(data))
 		d.UseNumber()
@@ -65,11 +38,9 @@ func jsonParts(data []byte, ordered bool) iter.Seq[jsonPart] {
 				return false
 			}
 			for i, path := 0, p.path(); isContainer && d.More(); i++ {
-				step := "[]"
+				step := fmt.Sprintf("[%d]", i)
 				if delim == '{' {
 					step = fmt.Sprintf("[%q]", next())
-				} else if ordered {
-					step = fmt.Sprintf("[%d]", i)
 				}
 				if !visit(path, step) {
 					return false

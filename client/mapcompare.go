@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ const deniedReadInterval = time.Minute
 
 // compare executes a CompareAndSwap, or a CompareAndDelete if new is nil.
 //
-// The cluster compares bytes, but one value has many JSON encodings. So if the comparison fails, compare reads the
+// The cluster compares bytes, but one value can have many encodings. So if the comparison fails, compare reads the
 // stored bytes. If they are another encoding of old, it retries with those bytes. A call that returns true is
 // linearized at its last comparison, and a call that returns false at its last read. The loop repeats only if
 // another write has succeeded between a read and the next comparison.
@@ -28,27 +29,48 @@ func (m *Map[K, V]) compare(ctx context.Context, action string, verb coordv1.Map
 	if err != nil {
 		return false, err
 	}
+	_, isBytes := any(*old).([]byte)
+	verbatim := m.codec == Raw() || isBytes && m.codec != JSON()
 	for expected := op.GetOld(); ; {
 		out, err := m.call(ctx, action, &coordv1.MapOp{Verb: verb, Key: op.GetKey(), Old: expected, Value: op.GetValue()})
-		if _, isJSON := m.codec.(jsonCodec); err != nil || out.GetValue() == 1 || !isJSON {
+		if err != nil || out.GetValue() == 1 || verbatim {
 			return out.GetValue() == 1, err
 		}
 		stored, err := m.storedBytes(ctx, action, op.GetKey(), expected)
 		if err != nil || stored == nil {
 			return false, err
 		}
-		if _, decoded, err := reencode[V](stored); err != nil || !bytes.Equal(decoded, op.GetOld()) {
+		switch same, lost := m.reencodesAs(ctx, stored, op.GetOld()); {
+		case !same:
 			return false, nil
-		}
-		switch lost := lostInDecoding[V](ctx, stored, op.GetOld()); {
 		case ctx.Err() != nil:
 			return false, contextEnded(ctx, action+m.ref.String(), nil)
 		case lost != "":
-			m.warnOfLossyComparison(lost)
-			return false, nil
+			return false, opError(action+m.ref.String(), fmt.Errorf("%w: the stored value has data that %v does not preserve (%s); "+
+				"add or widen the field, or overwrite the entry with Store", ErrMismatch, reflect.TypeFor[V](), lost))
 		}
 		expected = stored
 	}
+}
+
+// reencodesAs reports whether stored decodes to the value whose encoding is old. If so, lost names a part of stored
+// that decoding drops, if there is one.
+func (m *Map[K, V]) reencodesAs(ctx context.Context, stored, old []byte) (same bool, lost string) {
+	if m.codec == JSON() {
+		if decoded, err := reencodeJSON(reflect.TypeFor[V](), stored); err != nil || !bytes.Equal(decoded, old) {
+			return false, ""
+		}
+		return true, lostInDecoding[V](ctx, stored, old)
+	}
+	v, err := decode[V](m.codec, bytes.Clone(stored))
+	if err != nil {
+		return false, ""
+	}
+	decoded, err := m.codec.Marshal(v)
+	if !bytes.Equal(stored, old) && !strings.HasPrefix(m.codec.Name(), "protobuf/") { // protobuf keeps unknown fields
+		lost = "it has another encoding"
+	}
+	return err == nil && bytes.Equal(decoded, old), lost
 }
 
 // storedBytes returns the stored value of key, or nil if there is none. It is called after a failed comparison. The
@@ -74,14 +96,6 @@ func (m *untypedMap) storedBytes(ctx context.Context, action string, key, reject
 	return nil, nil
 }
 
-func (m *Map[K, V]) warnOfLossyComparison(lost string) {
-	if t := reflect.TypeFor[V](); !m.session.conn.jsonTypes.of(t).warnedOfComparison.Swap(true) {
-		m.session.cfg.network.logger.Warn("CompareAndSwap and CompareAndDelete return false because the stored value has data that "+
-			"the program's type cannot represent; upgrade the program, add or widen the field, or overwrite the entry with Store",
-			"object", m.ref.String(), "type", t.String(), "data", lost)
-	}
-}
-
 // lostInDecoding names a part of stored that is lost when it is decoded into a V, or returns "" if there
 // is none. The decoded argument is the encoding of that V. If ctx is done, the result is meaningless.
 //
@@ -90,15 +104,12 @@ func (m *Map[K, V]) warnOfLossyComparison(lost string) {
 // lostInDecoding alters the part and decodes again: if that makes no difference, V ignores the part.
 // Unlike Decoder.DisallowUnknownFields, this also works inside a custom UnmarshalJSON.
 func lostInDecoding[V any](ctx context.Context, stored, decoded []byte) string {
-	if countReplacements(decoded) > countReplacements(stored) {
-		return "invalid Unicode"
-	}
 	exact, folded := map[string]jsonPart{}, map[string]jsonPart{}
-	for p := range jsonParts(decoded, true) {
+	for p := range jsonParts(decoded) {
 		exact[p.path()], folded[p.parent+strings.ToLower(p.step)] = p, p
 	}
 	decodedPath, seen := map[string]string{}, map[string]bool{}
-	for p := range jsonParts(stored, true) {
+	for p := range jsonParts(stored) {
 		parent := decodedPath[p.parent]
 		kept, found := exact[parent+p.step]
 		if step := strings.ToLower(p.step); !found { // encoding/json also matches field names case-insensitively
@@ -116,7 +127,7 @@ func lostInDecoding[V any](ctx context.Context, stored, decoded []byte) string {
 		if _, isNumber := p.token.(json.Number); isNumber && p.number() != "0" {
 			return p.path() // only zero can be omitted without loss
 		}
-		if _, altered, err := reencode[V](p.alter(stored)); err == nil && bytes.Equal(altered, decoded) {
+		if altered, err := reencodeJSON(reflect.TypeFor[V](), p.alter(stored)); err == nil && bytes.Equal(altered, decoded) {
 			return p.path()
 		}
 	}
@@ -144,10 +155,4 @@ func (p jsonPart) alter(document []byte) []byte {
 		other = []byte("1")
 	}
 	return slices.Concat(document[:p.start], other, document[p.end:])
-}
-
-// countReplacements counts the U+FFFD characters in a document. Decoding substitutes that character for invalid
-// UTF-8 and unpaired surrogates.
-func countReplacements(document []byte) int {
-	return bytes.Count(document, []byte("\uFFFD")) + bytes.Count(bytes.ToLower(document), []byte(`\ufffd`))
 }

@@ -15,6 +15,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/client/protocodec"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/testenv"
 )
@@ -44,7 +45,7 @@ type (
 	}
 )
 
-var whileDecoding func()
+var whileDecoding func(data []byte)
 
 func (s *lenientState) UnmarshalText(text []byte) error {
 	if *s = lenientState(bytes.ToLower(text)); *s != "paid" {
@@ -55,31 +56,29 @@ func (s *lenientState) UnmarshalText(text []byte) error {
 
 func (h *hookedStep) UnmarshalJSON(data []byte) error {
 	if whileDecoding != nil {
-		whileDecoding()
+		whileDecoding(data)
 	}
 	type plain hookedStep
 	return json.Unmarshal(data, (*plain)(h))
 }
 
-const comparisonWarning = "CompareAndSwap and CompareAndDelete return false"
-
 // checkComparisons stores each document, and compares it with the value that Load returns.
 func checkComparisons[V any](t *testing.T, cluster *coordtest.Cluster, matches bool, documents ...string) {
 	t.Helper()
 	for _, document := range documents {
-		var log logBook
-		c := cluster.Dial(log.option())
+		c := cluster.Dial()
 		m, raw := client.NewMap[string, V](c, "m"), verbatimMap(c, "m")
 		raw.Store("swap", json.RawMessage(document))
 		raw.Store("delete", json.RawMessage(document))
 		old, _ := m.Load("swap")
-		swapped, deleted := m.CompareAndSwap("swap", old, old), m.CompareAndDelete("delete", old)
+		swapped, swapErr := m.CompareAndSwapContext(t.Context(), "swap", old, old)
+		deleted, deleteErr := m.CompareAndDeleteContext(t.Context(), "delete", old)
 		stored, _ := raw.Load("swap")
 		_, remains := raw.Load("delete")
 		testenv.Must(t, c.Close())
-		got := fmt.Sprint(swapped, deleted, !remains, string(stored) != document, len(log.find(comparisonWarning)))
-		if want := map[bool]string{true: "true true true true 0", false: "false false false false 1"}[matches]; got != want {
-			t.Errorf("%s as a %T: swapped, deleted, gone, rewritten and warnings are %s, want %s", document, old, got, want)
+		got := fmt.Sprint(swapped, deleted, !remains, string(stored) != document, errors.Is(swapErr, client.ErrMismatch), errors.Is(deleteErr, client.ErrMismatch))
+		if want := map[bool]string{true: "true true true true false false", false: "false false false false true true"}[matches]; got != want {
+			t.Errorf("%s as a %T: swapped, deleted, gone, rewritten and mismatches are %s, want %s", document, old, got, want)
 		}
 	}
 }
@@ -105,16 +104,16 @@ func TestComparisonOfOtherEncodings(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		checkComparisons[record](t, cluster, true,
 			`{}`, " {\"S\": \"a\",\n \"N\": 1}\n", `{"n":1,"s":"a","note":""}`,
-			`{"S":"<é\u00e9\/\ud83d\ude00\ufffd>"}`, `{"F":1.0,"Any":[1e3,-0.0,{"b":1,"a":2}]}`, `{"N":9007199254740993}`, `{"Small":0.1}`,
+			`{"S":"<é\u00e9\/\ud83d\ude00\ufffd>"}`, `{"F":1.0,"Any":[1e3,-0.0,{"b":1,"a":2}]}`, `{"N":9007199254740993,"Any": 9007199254740993}`, `{"Small":0.1}`,
 			`{"P":null,"Next":null,"List":null,"Note":null}`, `{"Note":"","On":false,"Small":0,"ByName":{}}`,
 			`{"List":[{"Note":"","Step":1}],"ByName":{"a":{},"A":{"step":2}}}`, `{"State":"PAID"}`,
 			`{"At":"2027-01-02T03:04:05+00:00"}`, `{"At":"2027-01-02T03:04:05.000Z"}`, `{"At":"0001-01-01T00:00:00Z"}`)
 		checkComparisons[record](t, cluster, false,
 			`{"New":1}`, `{"New":0}`, `{"New":""}`, `{"New":false}`, `{"New":null}`, `{"New":{}}`, `{"New":{"A":["a"]}}`, `{"Hidden":1}`,
 			`{"Next":{"New":"a"}}`, `{"List":[{},{"New":""}]}`, `{"ByName":{"a":{"New":true}}}`, `{"Pair":["a","b","c"]}`,
-			`{"F":9007199254740993}`, `{"Any":9007199254740993}`, `{"Small":0.123456789}`, `{"Small":1e-60}`,
+			`{"F":9007199254740993}`, `{"Small":0.123456789}`, `{"Small":1e-60}`,
 			`{"N":1,"N":2}`, `{"S":"a","s":"a"}`, `{"s":"a","S":"b"}`, `{"note":"a","Note":""}`,
-			`{"N":null}`, `null`, `{"S":"\ud83d"}`, "{\"S\":\"\xff\"}", `{"State":"refunded"}`)
+			`{"N":null}`, `null`, `{"State":"refunded"}`)
 		checkComparisons[int](t, cluster, true, "1\n")
 		checkComparisons[any](t, cluster, true, `{"b": 1.0, "a": "<"}`)
 		checkComparisons[json.RawMessage](t, cluster, true, `{"b": 1e999, "a": "<"}`)
@@ -133,10 +132,9 @@ func TestComparisonOfOtherValuesFailsQuietly(t *testing.T) {
 			wantEqual(t, "swapped "+document, m.CompareAndSwap("k", numbered{1}, numbered{}), false)
 			wantEqual(t, "log entries", logIndex(t, c)-before-1, 2) // logIndex adds one itself
 		}
-		raw.Store("k", json.RawMessage(` 1`))
 		raw.Store("one", json.RawMessage(`1`))
 		before := logIndex(t, c)
-		wantEqual(t, "swapped with another codec", raw.CompareAndSwap("k", json.RawMessage(`1`), nil), false)
+		wantEqual(t, "swapped raw bytes", client.NewMap[string, string](c, "raw", client.WithCodec(client.Raw())).CompareAndSwap("k", "a", "b"), false)
 		wantEqual(t, "swapped identical bytes", client.NewMap[string, int](c, "m").CompareAndSwap("one", 1, 2), true)
 		wantEqual(t, "log entries", logIndex(t, c)-before-1, 2) // logIndex adds one itself
 		testenv.Must(t, c.Close())
@@ -144,29 +142,56 @@ func TestComparisonOfOtherValuesFailsQuietly(t *testing.T) {
 	})
 }
 
+// A codec in another package cannot show that it decodes without loss.
+func TestComparisonWithOtherCodecs(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c, ctx := cluster.Dial(), t.Context()
+		verbatimMap(c, "m").Store("k", json.RawMessage(`{"ID":1,"New":1}`))
+		custom := client.NewMap[string, numbered](c, "m", client.WithCodec(struct{ client.Codec }{client.JSON()}))
+		wantErr(t, errOf(custom.CompareAndSwapContext(ctx, "k", numbered{1}, numbered{2})), client.ErrMismatch)
+		wantEqual(t, "swapped another value", custom.CompareAndSwap("k", numbered{2}, numbered{3}), false)
+
+		codec := protocodec.New[*coordv1.CloseChannel]()
+		reordered := "\x10\x01\x0a\x01a" // field 2, then field 1
+		client.NewMap[string, string](c, "p", client.WithCodec(codecNamed{client.Raw(), codec.Name()})).Store("k", reordered)
+		messages := client.NewMap[string, *coordv1.CloseChannel](c, "p", client.WithCodec(codec))
+		old, _ := messages.Load("k")
+		wantEqual(t, "swapped a message from another build", messages.CompareAndSwap("k", old, old), true)
+	})
+}
+
+type codecNamed struct {
+	client.Codec
+	name string
+}
+
+func (c codecNamed) Name() string { return c.name }
+
 // onceWhileDecoding runs f between the read of a comparison and its second attempt.
-func onceWhileDecoding(t *testing.T, m *client.Map[string, hookedStep], f func()) {
-	for range 101 {
-		m.Store("warm-up", hookedStep{1, "a"}) // until encoding no longer includes a round trip
+func onceWhileDecoding(t *testing.T, f func()) {
+	once := sync.OnceFunc(f)
+	whileDecoding = func(data []byte) {
+		if bytes.Contains(data, []byte(" ")) { // not the client's own encoding
+			once()
+		}
 	}
-	whileDecoding = sync.OnceFunc(f)
 	t.Cleanup(func() { whileDecoding = nil })
 }
 
 func TestComparisonRacesWithAWrite(t *testing.T) {
 	for written, want := range map[string]string{
-		`{"Step":1}`:         `true {"Step":2}`,
-		`{"step": 1}`:        `true {"Step":2}`,
-		`{"Step":3}`:         `false {"Step":3}`,
-		`{"Step":1,"New":1}`: `false {"Step":1,"New":1}`,
+		`{"Step":1}`:         `true false {"Step":2}`,
+		`{"step": 1}`:        `true false {"Step":2}`,
+		`{"Step":3}`:         `false false {"Step":3}`,
+		`{"Step":1,"New":1}`: `false true {"Step":1,"New":1}`,
 	} {
 		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 			m, raw := client.NewMap[string, hookedStep](cluster.Dial(), "m"), verbatimMap(cluster.Dial(), "m")
 			raw.Store("k", json.RawMessage(`{"Step": 1}`))
-			onceWhileDecoding(t, m, func() { raw.Store("k", json.RawMessage(written)) })
-			swapped := m.CompareAndSwap("k", hookedStep{Step: 1}, hookedStep{Step: 2})
+			onceWhileDecoding(t, func() { raw.Store("k", json.RawMessage(written)) })
+			swapped, err := m.CompareAndSwapContext(t.Context(), "k", hookedStep{Step: 1}, hookedStep{Step: 2})
 			stored, _ := raw.Load("k")
-			wantEqual(t, "after a write of "+written, fmt.Sprintf("%t %s", swapped, stored), want)
+			wantEqual(t, "after a write of "+written, fmt.Sprintf("%t %t %s", swapped, errors.Is(err, client.ErrMismatch), stored), want)
 		})
 	}
 }

@@ -95,46 +95,6 @@ func TestOnceContextEndsWhileStoring(t *testing.T) {
 	})
 }
 
-// In the functions without a ctx a panic is stored as the result. In those with a ctx an error
-// leaves the once undone.
-func TestOncePanicsAndErrors(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-		a, b := cluster.Dial(), cluster.Dial()
-		f := client.OnceFunc(a, "f", func() { panic("x") })
-		for range 2 {
-			if p := panicOf(f); fmt.Sprint(p) != "x" {
-				t.Errorf("panicked with %v", p)
-			}
-		}
-		if p := panicOf(client.OnceFunc(b, "f", func() { t.Error("the function ran again") })); fmt.Sprint(p) != "x" {
-			t.Errorf("another client panicked with %v", p)
-		}
-		if p := panicOf(func() { a.Once("p").Do(func() { panic("y") }) }); fmt.Sprint(p) != "y" {
-			t.Errorf("Do panicked with %v", p)
-		}
-		b.Once("p").Do(func() { t.Error("the function ran again") })
-
-		broken := errors.New("broken")
-		once := b.Once("e")
-		if err := once.DoContext(t.Context(), func(context.Context, client.Token) error { return broken }); !errors.Is(err, broken) {
-			t.Errorf("DoContext: %v", err)
-		}
-		ran := false
-		if err := a.Once("e").DoContext(t.Context(), func(context.Context, client.Token) error { ran = true; return nil }); err != nil || !ran {
-			t.Errorf("after an error of the first caller: the second got %v, and its function ran: %v", err, ran)
-		}
-		values := client.OnceValues(a, "v", func() (int, error) { return 7, broken })
-		n, err := values()
-		m, again := client.OnceValues(b, "v", func() (int, error) { return 8, nil })()
-		if n != 7 || m != 7 || err == nil || again == nil || again.Error() != "broken" {
-			t.Errorf("OnceValues returned %d %v, then %d %v", n, err, m, again)
-		}
-		if v := client.OnceValue(b, "one", func() string { return "s" })(); v != "s" {
-			t.Errorf("OnceValue returned %q", v)
-		}
-	})
-}
-
 // After the first call, the result is known to the process and needs no network.
 func TestKnownOnceNeedsNoNetwork(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
@@ -217,8 +177,7 @@ func TestDoneOnceDropsItsFunction(t *testing.T) {
 	})
 }
 
-// A function that panicked or called runtime.Goexit counts as done. Callers that waited for it and
-// later ones run nothing and do not panic.
+// After a panic or runtime.Goexit, the callers of the same handle run nothing, and a waiter elsewhere takes over.
 func TestOnceAfterPanic(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
 		for name, end := range map[string]func(){"panic": func() { panic("x") }, "Goexit": runtime.Goexit} {
@@ -240,10 +199,12 @@ func TestOnceAfterPanic(t *testing.T) {
 			})
 			<-running
 			over.Go(func() { a.Do(again) })
-			over.Go(func() { b.Do(again) })
+			tookOver := false
+			over.Go(func() { b.Do(func() { tookOver = true }) })
 			cluster.AwaitWaiters(client.KindOnce, name, 1)
 			close(goOn)
 			over.Wait()
+			wantEqual(t, name+": the waiter ran its function", tookOver, true)
 			a.Do(again)
 			cluster.Dial().Once(name).Do(again)
 		}
@@ -251,7 +212,7 @@ func TestOnceAfterPanic(t *testing.T) {
 }
 
 // OnceFunc, OnceValue and OnceValues run the function once, however many processes and goroutines
-// call them, and each call returns the same result or panics in the same way.
+// call them, and each call returns the same result.
 func TestOnceFunctions(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
 		clients := []*client.Client{cluster.Dial(), cluster.Dial(), cluster.Dial()}
@@ -267,17 +228,6 @@ func TestOnceFunctions(t *testing.T) {
 			"values": func(c *client.Client, calls *atomic.Int32) func() any {
 				f := client.OnceValues(c, "values", func() (int32, string) { return calls.Add(1), "v" })
 				return func() any { n, s := f(); return fmt.Sprint(n, s) }
-			},
-			"func panics": func(c *client.Client, calls *atomic.Int32) func() any {
-				return func() any { return panicOf(client.OnceFunc(c, "pf", func() { panic(calls.Add(1)) })) }
-			},
-			"value panics": func(c *client.Client, calls *atomic.Int32) func() any {
-				f := client.OnceValue(c, "pv", func() int { panic(calls.Add(1)) })
-				return func() any { return panicOf(func() { f() }) }
-			},
-			"values panics": func(c *client.Client, calls *atomic.Int32) func() any {
-				f := client.OnceValues(c, "pvs", func() (int, error) { panic(calls.Add(1)) })
-				return func() any { return panicOf(func() { _, _ = f() }) }
 			},
 		} {
 			var calls atomic.Int32

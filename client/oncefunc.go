@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,88 +11,96 @@ import (
 	"sync/atomic"
 )
 
-// OnceFunc returns a function that calls f only once across all processes that use the same name. As
-// with [sync.OnceFunc], if f panics, every call panics. [OnceValue] and [OnceValues] also return f's
-// results. A loss while f is running ends the process, as with [Once.Do]; to handle it instead, use
+// OnceFunc returns a function that calls f until it has succeeded once across all processes that use
+// the same name. If f panics, the returned function panics with the same value on every call, as with
+// [sync.OnceFunc]. The cluster stores only success, so other processes still run their own function. A
+// loss while f is running ends the process, as with [Once.Do]; to handle it instead, use
 // [OnceValueContext].
 //
-// The cluster stores the results as JSON, which must not exceed 64 KiB. Results of type error and
-// panic values are stored as text, so they lose their type and identity. Each process caches the
-// results after its first call. Callers receive their own copies of pointers, slices and maps.
-//
-// OnceFunc, OnceValue and OnceValues guarantee the same result on every call, so the result must never
-// expire. If the name refers to a [Once] with an expiry time ([WithKeep]), they panic with
+// OnceFunc, [OnceValue] and [OnceValues] guarantee the same result on every call, so the result must
+// never expire. If the name refers to a [Once] with an expiry time ([WithKeep]), they panic with
 // [ErrMismatch].
 func OnceFunc(c *Client, name string, f func()) func() {
-	o := c.lastingOnce(name)
-	var dropped sync.Once
-	return func() {
-		defer o.dropWhenDone(&dropped, func() { f = nil })
-		r := o.mustRun(func(context.Context, Token) ([]byte, error) {
-			f()
-			return nil, nil
-		})
-		r.repanic()
+	call := syncStyleOnce(c, name, func() (struct{}, bool) { f(); return struct{}{}, true },
+		func(struct{}) ([]byte, error) { return nil, nil },
+		func(string, []byte) (struct{}, error) { return struct{}{}, nil }, true)
+	return func() { call() }
+}
+
+// OnceValue is like [OnceFunc] for a function that returns a value. The cluster stores the value as
+// [JSON], which must not exceed 64 KiB. Each process caches the value after its first call. Callers
+// receive their own copies of pointers, slices and maps.
+//
+// A non-nil error is a failure, so it is not stored. The returned function keeps returning that error,
+// while other processes run their own function.
+//
+// If f succeeds but its value is refused, the Once is done without a value. Then f never runs again, and
+// every call panics.
+func OnceValue[T any](c *Client, name string, f func() T) func() T {
+	return syncStyleOnce(c, name, func() (T, bool) { v := f(); return v, !isFailure(v) }, encodeResult, decodeResult[T], isShareable[T]())
+}
+
+// OnceValues is like [OnceValue] for a function that returns two values.
+func OnceValues[T1, T2 any](c *Client, name string, f func() (T1, T2)) func() (T1, T2) {
+	call := syncStyleOnce(c, name, func() (p resultPair[T1, T2], ok bool) {
+		p.first, p.second = f()
+		return p, !isFailure(p.first) && !isFailure(p.second)
+	}, resultPair[T1, T2].encode, decodePair[T1, T2], isShareable[T1]() && isShareable[T2]())
+	return func() (T1, T2) {
+		p := call()
+		return p.first, p.second
 	}
 }
 
-// OnceValue is like [OnceFunc] for a function that returns a value.
-func OnceValue[T any](c *Client, name string, f func() T) func() T {
-	o := c.lastingOnce(name)
-	var cache resultCache[T]
-	var dropped sync.Once
-	return func() T {
-		if v := cache.Load(); v != nil {
+// syncStyleOnce implements OnceFunc, OnceValue and OnceValues. The function f reports whether it has
+// succeeded. If shareable is set, the result is decoded only once, so that later calls do not allocate.
+func syncStyleOnce[R any](c *Client, name string, f func() (R, bool),
+	encode func(R) ([]byte, error), decode func(op string, data []byte) (R, error), shareable bool,
+) func() R {
+	o := c.Once(name)
+	o.lasting = true
+	var cached atomic.Pointer[R]
+	var panicked any // published by o.failure
+	run := func(context.Context, Token) (r onceResult, _ error) {
+		defer func() {
+			if panicked = recover(); panicked != nil {
+				panic(panicked)
+			}
+		}()
+		v, ok := f()
+		if !ok {
+			cached.Store(&v)
+			return r, errFailedResult
+		}
+		r.data, r.refused = encode(v)
+		return r, nil
+	}
+	drop := sync.OnceFunc(func() { f = nil }) // lets f be garbage collected, as package sync does
+	return func() R {
+		if v := cached.Load(); v != nil {
 			return *v
 		}
-		defer o.dropWhenDone(&dropped, func() { f = nil })
-		r := o.mustRun(func(context.Context, Token) ([]byte, error) { return marshal(o.session, f()) })
-		r.repanic()
-		var v T
-		panicOnError(o.ref, unmarshal(r.data, &v))
-		cache.store(v)
+		r := o.mustRun(run)
+		drop() // o now has a result or a failure, so it never calls run again
+		if v := cached.Load(); v != nil {
+			return *v
+		}
+		if o.failure.Load() != nil {
+			panic(cmp.Or[any](panicked, errGoexit))
+		}
+		v, err := valueOf(o.ref, r, decode)
+		if err != nil {
+			panic(fmt.Errorf("client: %w", err))
+		}
+		if shareable {
+			cached.Store(new(v))
+		}
 		return v
 	}
 }
 
-// OnceValues is like [OnceFunc] for a function that returns two values. A returned error is stored
-// like any other value, so f is not retried.
-func OnceValues[T1, T2 any](c *Client, name string, f func() (T1, T2)) func() (T1, T2) {
-	o := c.lastingOnce(name)
-	var cache1 resultCache[T1]
-	var cache2 resultCache[T2]
-	var dropped sync.Once
-	return func() (T1, T2) {
-		if v1, v2 := cache1.Load(), cache2.Load(); v1 != nil && v2 != nil {
-			return *v1, *v2
-		}
-		defer o.dropWhenDone(&dropped, func() { f = nil })
-		r := o.mustRun(func(context.Context, Token) ([]byte, error) {
-			v1, v2 := f()
-			b1, err1 := marshal(o.session, v1)
-			b2, err2 := marshal(o.session, v2)
-			if err := errors.Join(err1, err2); err != nil {
-				return nil, err
-			}
-			return json.Marshal([]json.RawMessage{b1, b2})
-		})
-		r.repanic()
-		var pair []json.RawMessage
-		var v1 T1
-		var v2 T2
-		if err := json.Unmarshal(r.data, &pair); err != nil || len(pair) != 2 {
-			panicOnError(o.ref, fmt.Errorf("%w: the stored result does not have two values; "+
-				"use a new name when the function's results change", ErrMismatch))
-		}
-		panicOnError(o.ref, errors.Join(unmarshal(pair[0], &v1), unmarshal(pair[1], &v2)))
-		cache1.store(v1)
-		cache2.store(v2)
-		return v1, v2
-	}
-}
-
-// OnceValueContext is like [OnceValue], but stores the result only if f succeeds. If f fails, its
-// caller receives the error and the next call runs f again. Use [OnceValueOf] for values that expire,
+// OnceValueContext is like [OnceValue], but takes a context and returns errors instead of panicking. If f
+// fails, its caller receives the error and the next call runs f again. Use [OnceValueOf] for values that expire,
 // or a [Flight] to share errors among concurrent callers.
 func OnceValueContext[T any](c *Client, name string, f func(ctx context.Context, t Token) (T, error)) func(ctx context.Context) (T, error) {
 	return OnceValueOf(c.Once(name), f)
@@ -102,57 +111,42 @@ func OnceValueContext[T any](c *Client, name string, f func(ctx context.Context,
 // value has expired, the next call runs f again.
 func OnceValueOf[T any](o *Once, f func(ctx context.Context, t Token) (T, error)) func(ctx context.Context) (T, error) {
 	return func(ctx context.Context) (v T, err error) {
-		r, err := o.run(ctx, func(ctx context.Context, t Token) ([]byte, error) {
+		r, err := o.run(ctx, func(ctx context.Context, t Token) (r onceResult, _ error) {
 			v, err := f(ctx, t)
-			if err != nil {
-				return nil, err
+			if err == nil {
+				r.data, r.refused = encodeResult(v)
 			}
-			return marshal(o.session, v)
+			return r, err
 		}, onceOptions{})
-		switch {
-		case err != nil:
+		if err != nil {
 			return v, err
-		case r.panicked:
-			return v, opError(o.ref, fmt.Errorf("its function panicked: %s", r.data))
 		}
-		if err := unmarshal(r.data, &v); err != nil {
-			return v, opError(o.ref, err)
-		}
-		return v, nil
+		return valueOf(o.ref, r, decodeResult[T])
 	}
 }
 
-// lastingOnce returns a Once that fails if the stored result has an expiry time.
-func (c *Client) lastingOnce(name string) *Once {
-	o := c.Once(name)
-	o.lasting = true
-	return o
+// valueOf decodes the result of a Once that is done.
+func valueOf[R any](ref Ref, r *onceResult, decode func(op string, data []byte) (R, error)) (v R, err error) {
+	if r.refused != nil {
+		return v, opError(ref, fmt.Errorf("the function succeeded and the Once is done, but without a value: %w", r.refused))
+	}
+	if v, err = decode(ref.String(), r.data); err != nil && len(r.data) == 0 {
+		err = opError(ref, fmt.Errorf("%w: the Once is done without a value, because its function returned none or one that was refused; "+
+			"use a new name or delete the Once to run it again", ErrMismatch))
+	}
+	return v, err
 }
 
-// dropWhenDone lets the user's function be garbage collected, as package sync does. If the Once is
-// done, dropWhenDone calls drop to clear the reference to the function. This cannot race with
-// Once.run: after a result has been stored, run never calls the function.
-func (o *Once) dropWhenDone(dropped *sync.Once, drop func()) {
-	if o.result.Load() != nil {
-		dropped.Do(drop)
-	}
+// isFailure reports whether v is a non-nil error.
+func isFailure[T any](v T) bool {
+	_, isError := any(v).(error)
+	kind := reflect.TypeFor[T]().Kind()
+	return isError && (kind == reflect.Interface || kind == reflect.Pointer && !reflect.ValueOf(v).IsNil())
 }
 
-// repanic panics if the Once's function panicked, whether in this process or another.
-func (r *onceResult) repanic() {
-	if r.panicked {
-		panic(string(r.data))
-	}
-}
-
-// A resultCache keeps a decoded result, so that further calls do not allocate. It stays empty for
-// types with pointers, slices or maps, which callers must not share.
-type resultCache[T any] struct{ atomic.Pointer[T] }
-
-func (c *resultCache[T]) store(v T) {
-	if isError[T]() || immutable(reflect.TypeFor[T]()) {
-		c.Store(&v)
-	}
+// isShareable reports whether all callers may receive the same decoded T.
+func isShareable[T any]() bool {
+	return reflect.TypeFor[T]() == reflect.TypeFor[error]() || immutable(reflect.TypeFor[T]())
 }
 
 // immutable reports whether copies of a value of type t share no mutable memory.
@@ -173,41 +167,53 @@ func immutable(t reflect.Type) bool {
 	return true
 }
 
-// marshal encodes a result as JSON, and an error as its text.
-func marshal[T any](s *session, v T) ([]byte, error) {
-	var b []byte
-	var err error
-	if isError[T]() {
-		var text *string
-		if e, ok := any(v).(error); ok && e != nil {
-			text = new(e.Error())
+// encodeResult encodes the value of a Once or a Flight.
+func encodeResult[T any](v T) (data []byte, err error) {
+	defer func() {
+		if err != nil {
+			data, err = nil, fmt.Errorf("%w: encode as json: %w", ErrInvalid, err)
 		}
-		b, err = json.Marshal(text)
-	} else if b, err = json.Marshal(v); err == nil {
-		return b, checkJSON(s, v, b)
+	}()
+	defer recoverMarshaler(&err) // the function has succeeded, so this must not look like its own panic
+	return JSON().Marshal(&v)
+}
+
+// decodeResult is the inverse of encodeResult. It also reads an error that is stored as text.
+func decodeResult[T any](op string, data []byte) (v T, err error) {
+	var text *string
+	if stored, ok := any(&v).(*error); !ok {
+		v, err = decode[T](JSON(), data)
+	} else if text, err = decode[*string](JSON(), data); text != nil {
+		*stored = errors.New(*text)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+		err = opError(op, fmt.Errorf("%w: %w", ErrMismatch, err))
 	}
-	return b, nil
+	return v, err
 }
 
-// unmarshal is the inverse of marshal.
-func unmarshal[T any](data []byte, v *T) error {
-	if !isError[T]() {
-		if err := json.Unmarshal(data, v); err != nil {
-			return fmt.Errorf("%w: %w", ErrMismatch, err)
-		}
-		return nil
-	}
-	var text *string
-	if err := json.Unmarshal(data, &text); err != nil {
-		return fmt.Errorf("%w: %w", ErrMismatch, err)
-	}
-	if text != nil {
-		*v, _ = any(errors.New(*text)).(T)
-	}
-	return nil
+// A resultPair is the result of OnceValues, which is stored as a JSON array.
+type resultPair[T1, T2 any] struct {
+	first  T1
+	second T2
 }
 
-func isError[T any]() bool { return reflect.TypeFor[T]() == reflect.TypeFor[error]() }
+func (p resultPair[T1, T2]) encode() ([]byte, error) {
+	first, err1 := encodeResult(p.first)
+	second, err2 := encodeResult(p.second)
+	if err := cmp.Or(err1, err2); err != nil {
+		return nil, err
+	}
+	return fmt.Appendf(nil, "[%s,%s]", first, second), nil
+}
+
+func decodePair[T1, T2 any](op string, data []byte) (p resultPair[T1, T2], err error) {
+	var parts []json.RawMessage
+	if json.Unmarshal(data, &parts) != nil || len(parts) != 2 {
+		return p, opError(op, fmt.Errorf("%w: the stored result does not have two values; use a new name when the function's results change", ErrMismatch))
+	}
+	if p.first, err = decodeResult[T1](op, parts[0]); err == nil {
+		p.second, err = decodeResult[T2](op, parts[1])
+	}
+	return p, err
+}

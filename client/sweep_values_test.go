@@ -25,7 +25,7 @@ type fidelity int
 
 const (
 	intact      fidelity = iota + 1 // the value arrives, and comparisons with it succeed
-	partial                         // the reader gets what its type can hold; comparisons fail with a warning
+	partial                         // the reader gets what its type can hold; comparisons return ErrMismatch
 	undecodable                     // the reader gets an error; comparisons fail
 )
 
@@ -97,9 +97,6 @@ func reads[W, R any](written W, want R, f fidelity) versionSweep {
 		p.sweepMaps()
 		p.sweepOnces()
 		testenv.Must(t, errors.Join(p.writer.Close(), p.reader.Close()))
-		if got := len(p.log.find(comparisonWarning)); got != map[fidelity]int{partial: 1}[f] {
-			t.Errorf("%s: the reader logged %d warnings about comparisons", name, got)
-		}
 	}
 }
 
@@ -238,16 +235,19 @@ func (p *versionPair[W, R]) sweepMaps() {
 			p.check(fmt.Sprintf("%s/map/%s/%s", p.name, w, r), read)
 		}
 		write()
-		p.checkComparison(p.name+"/map/"+w+"/CompareAndSwap", out, in.CompareAndSwap("k", p.want, p.want), true)
+		swapped, err := in.CompareAndSwapContext(ctx, "k", p.want, p.want)
+		p.checkComparison(p.name+"/map/"+w+"/CompareAndSwap", out, swapped, err, true)
 		write()
-		p.checkComparison(p.name+"/map/"+w+"/CompareAndDelete", out, in.CompareAndDelete("k", p.want), false)
+		deleted, err := in.CompareAndDeleteContext(ctx, "k", p.want)
+		p.checkComparison(p.name+"/map/"+w+"/CompareAndDelete", out, deleted, err, false)
 	}
 }
 
 // checkComparison checks the reader's comparison with the value that it sees, and then the writer's view:
 // unless the entry was deleted, the writer must find its value unchanged and be able to update it.
-func (p *versionPair[W, R]) checkComparison(cell string, out *client.Map[string, W], matched, keepsEntry bool) {
+func (p *versionPair[W, R]) checkComparison(cell string, out *client.Map[string, W], matched bool, err error, keepsEntry bool) {
 	wantEqual(p.t, cell+": matched", matched, p.fidelity == intact)
+	wantErr(p.t, err, map[fidelity]error{partial: client.ErrMismatch}[p.fidelity])
 	back, ok := out.Load("k")
 	wantEqual(p.t, cell+": the entry exists", ok, keepsEntry || !matched)
 	if _, foreign := any(back).(json.RawMessage); !ok || foreign && matched {
@@ -259,7 +259,9 @@ func (p *versionPair[W, R]) checkComparison(cell string, out *client.Map[string,
 	stored, _ := verbatimMap(p.writer, p.name).Load("k")
 	d := json.NewDecoder(strings.NewReader(string(stored)))
 	d.DisallowUnknownFields()
-	wantEqual(p.t, cell+": the writer swapped", out.CompareAndSwap("k", back, back), d.Decode(new(W)) == nil)
+	swapped, err := out.CompareAndSwapContext(p.t.Context(), "k", back, back)
+	wantEqual(p.t, cell+": the writer swapped", swapped, d.Decode(new(W)) == nil)
+	wantEqual(p.t, cell+": the writer got a mismatch", errors.Is(err, client.ErrMismatch), !swapped)
 }
 
 func (p *versionPair[W, R]) sweepOnces() {

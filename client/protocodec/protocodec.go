@@ -8,10 +8,6 @@
 //
 // Unknown fields are preserved, so an older program can update a message without dropping fields added
 // by a newer one.
-//
-// A map's CompareAndSwap and CompareAndDelete methods compare encoded messages. Within one build of a
-// program, equal messages always have the same encoding. Different builds might encode a message
-// differently if it has map fields or unknown fields.
 package protocodec
 
 import (

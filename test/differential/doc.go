@@ -7,7 +7,7 @@
 // If several cases of a select statement are ready, the two implementations might choose different
 // ones. To keep the runs comparable, the test forces the native Go run to choose the same case as the
 // cluster. If that case is not ready in the native run, the test fails. Any other difference in
-// behaviour must be documented under "Differences from sync" in docs/go.md.
+// behaviour must be documented under "Differences from sync" or "Values" in docs/go.md.
 //
 // To run more programs, or to repeat a failure:
 //

@@ -115,7 +115,11 @@ func (p *program[T]) openGate() {
 }
 
 func (p *program[T]) onceStep() {
-	switch end := pick(p, "returns", "panics", "exits"); p.random.IntN(5) {
+	end := "returns"
+	if len(p.processes) == 1 { // failureInHandle
+		end = pick(p, "returns", "panics", "exits")
+	}
+	switch p.random.IntN(5) {
 	case 0:
 		p.openGate()
 	case 1, 2:
@@ -141,7 +145,7 @@ func (p *program[T]) computeOnce(o *objects[T]) T {
 	if <-o.gate; p.oncePanics {
 		panic("boom")
 	}
-	if reflect.TypeFor[T]() == reflect.TypeFor[error]() { // errorText
+	if _, isError := any(p.onceResult.sent).(error); isError { // failureInHandle, so it is not encoded
 		return p.onceResult.sent
 	}
 	return o.value(p.onceResult)

@@ -252,7 +252,7 @@ func cause(panicked any) string {
 		return "closed"
 	case strings.Contains(fmt.Sprint(panicked), "negative"):
 		return "negative"
-	case errors.Is(err, client.ErrInvalid):
+	case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrMismatch) && strings.Contains(err.Error(), "done without a value"):
 		return "invalid"
 	}
 	return fmt.Sprint(panicked)

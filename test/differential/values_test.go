@@ -1,6 +1,7 @@
 package differential
 
 import (
+	"encoding/json"
 	"errors"
 	"math"
 	"math/big"
@@ -22,11 +23,9 @@ const (
 	selectReturnsError
 	comparedAsBytes
 	refused
-	fieldsOmitted
 	numbersInAny
-	invalidUTF8
 	timeLocation
-	errorText
+	failureInHandle
 )
 
 func TestDifferencesAreListed(t *testing.T) {
@@ -34,22 +33,19 @@ func TestDifferencesAreListed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, _ := strings.Cut(string(manual), "## Differences from sync")
 	for _, text := range map[difference]string{
 		servedInOrder:      "Waiters are served in order",
 		sameHandle:         "the same `Mutex` value that you locked",
 		counterStays:       "panics, and leaves the counter unchanged",
 		selectReturnsError: "returns `ErrClosed` instead of panicking",
 		comparedAsBytes:    "compared by their encoding",
-		refused:            "Refused with `ErrInvalid`",
-		fieldsOmitted:      "arrive as zero",
+		refused:            "refused with `ErrInvalid`",
 		numbersInAny:       "arrives as a `float64`",
-		invalidUTF8:        "U+FFFD",
 		timeLocation:       "the name of its location",
-		errorText:          "errors as text",
+		failureInHandle:    "only in the handle that saw it",
 	} {
-		if !strings.Contains(table, text) {
-			t.Errorf("the table in docs/go.md does not say %q", text)
+		if !strings.Contains(string(manual), text) {
+			t.Errorf("docs/go.md does not say %q", text)
 		}
 	}
 }
@@ -112,26 +108,26 @@ func valueTypes() []func(seed uint64) runner {
 		of(equalByValue, same[int64](0, 1, -1, math.MaxInt64, math.MaxInt64-1, math.MinInt64)),
 		of(equalByValue, same[uint64](0, 1<<53+1, math.MaxUint64)),
 		of(equalByValue, same(0, 0.1, math.MaxFloat64, math.SmallestNonzeroFloat64), invalid(math.NaN()), invalid(math.Inf(1))),
-		of(equalByValue, same("", "null", "<é>\x00\u2028"), sample[string]{"a\xff", invalidUTF8, "a\uFFFD"}),
+		of(equalByValue, same("", "null", "<é>\x00\u2028"), invalid("a\xff")),
 		of(equalByValue, same(struct{}{})),
-		of(equalByValue, same(private{}), invalid(private{"a/b"})),
-		of(equalByValue, same(mixed{}, mixed{ID: 2}), sample[mixed]{mixed{1, "x"}, fieldsOmitted, mixed{ID: 1}}),
+		of(equalByValue, nil, invalid(private{}), invalid(private{"a/b"})),
+		of(equalByValue, nil, invalid(mixed{1, "x"})),
 		of(equalByValue, same(embedded{}, embedded{base{1}, "a"}, embedded{base{2}, "a"})),
-		of(equalByValue, same(embeddedPointer{}), invalid(embeddedPointer{&base{1}})),
-		of(equalByValue, same(stamped{}), sample[stamped]{stamped{day, "a"}, fieldsOmitted, stamped{Time: day}}),
+		of(equalByValue, nil, invalid(embeddedPointer{&base{1}})),
+		of(equalByValue, nil, invalid(stamped{day, "a"})),
 		of(equalByValue, same(report{}, report{Path: "a"}), invalid(report{"a", failure}), invalid(report{"a", &os.PathError{}})),
 		of(equalByValue, same[error](nil), invalid(failure)),
 		of(equalByValue, same[any](nil, "a", true, 0.5), invalid[any](failure), invalid[any](private{"a"}),
-			sample[any]{7, numbersInAny, 7.0}, sample[any]{int64(1<<53 + 1), numbersInAny, float64(1 << 53)}),
+			sample[any]{7, numbersInAny, 7.0}, sample[any]{int64(1<<53 + 1), numbersInAny, json.Number("9007199254740993")}),
 		of(equalByIdentity, same(time.Time{}, day),
 			sample[time.Time]{day.In(time.FixedZone("Home", offset)), timeLocation, day.In(time.FixedZone("", offset))}),
 		of(equalByIdentity, same(nil, new(0), new(7))),
-		of(equalByIdentity, same(nil, &private{}), invalid(&private{"a"})),
+		of(equalByIdentity, nil, invalid(&private{"a"})),
 		of(equalByIdentity, same(nil, new(big.Int).Lsh(big.NewInt(1), 100))),
-		of(equalByIdentity, nil, invalid(*big.NewInt(7))),
+		of(equalByIdentity, same(*big.NewInt(7))),
 		of(equalByIdentity, same(nil, []int{}, []int{1, 2})),
 		of(equalByIdentity, same(nil, []byte{}, []byte{0xff})),
-		of(equalByIdentity, same(nil, []private{}), invalid([]private{{"a"}})),
+		of(equalByIdentity, nil, invalid([]private{{"a"}})),
 		of(equalByIdentity, same(nil, map[int]string{}, map[int]string{1: "a"})),
 	}
 }

@@ -10,11 +10,11 @@ func differentialBugs() []bug {
 		{"sync-signal", "Cond.Signal wakes all waiters", catcher, []edit{{
 			"client/cond.go", "Name: c.ref.Name, All: all}", "Name: c.ref.Name, All: true}",
 		}}},
-		{"sync-once-panic", "a Once runs again after its function has panicked", catcher, []edit{{
+		{"sync-once-panic", "a handle runs another function after one has panicked", catcher, []edit{{
 			"client/once.go", "onceOptions{syncStyle: true}", "onceOptions{}",
 		}}},
 		{"sync-empty-value", "a struct without exported fields arrives empty", catcher, []edit{{
-			"client/jsoncheck.go", "(guarded || !value.IsZero()) {", "guarded {",
+			"client/jsoncheck.go", "f.Name != \"_\" &&", "(f.IsExported() || f.Anonymous) &&",
 		}}},
 	}
 }

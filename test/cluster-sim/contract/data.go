@@ -118,11 +118,12 @@ func codecs(ctx context.Context, s *stage) {
 		func() { _ = maps.Collect(client.NewMap[int, record](c, s.name("records")).Range) },
 	)
 
-	// A value that loses some of its content is accepted. One that loses everything or cannot be decoded is not.
+	// A value that would lose content is refused.
 	m := client.NewMap[any, any](c, s.name("x"))
-	check(m.StoreContext(ctx, 1, []any{stamped{Dropped: 1}, "\xff", int64(1) << 60}))
+	check(m.StoreContext(ctx, "k", []any{int64(1) << 60}))
 	failsWith(client.ErrInvalid,
-		m.StoreContext(ctx, 1, struct{ hidden int }{1}), m.StoreContext(ctx, 1, func() {}), m.StoreContext(ctx, 1, tooLong()),
+		m.StoreContext(ctx, "k", stamped{Dropped: 1}), m.StoreContext(ctx, "k", "\xff"), m.StoreContext(ctx, 1, 1),
+		m.StoreContext(ctx, "k", struct{ hidden int }{1}), m.StoreContext(ctx, "k", func() {}), m.StoreContext(ctx, "k", tooLong()),
 		m.StoreContext(ctx, nil, 1), m.StoreContext(ctx, 0.5, 1), m.StoreContext(ctx, tooLong(), 1),
 		client.NewMap[int, error](c, s.name("x")).StoreContext(ctx, 1, errCallback),
 		client.NewMap[int, int](c, s.name("bytes"), raw).StoreContext(ctx, 1, 1),

@@ -26,10 +26,12 @@ func onces(ctx context.Context, s *stage) {
 	check(b.Once(name).DoContext(ctx, failing))
 	check(b.Delete(ctx, client.KindOnce, name))
 
-	// Unlike DoContext, Do is done after a panic.
-	panics(func() { a.Once(name).Do(func() { panic("in Do") }) })
-	b.Once(name).Do(func() { panic("the function ran twice") })
-	equal(must(b.Describe(ctx, client.KindOnce, name)).State.String(), "panicked")
+	// A panic ends only the handle that saw it.
+	once, ran := a.Once(name), false
+	panics(func() { once.Do(func() { panic("in Do") }) })
+	once.Do(func() { panic("the handle ran two functions") })
+	b.Once(name).Do(func() { ran = true })
+	equal(ran, true)
 }
 
 func onceFunctions(ctx context.Context, s *stage) {
@@ -42,14 +44,18 @@ func onceFunctions(ctx context.Context, s *stage) {
 		client.OnceFunc(c, s.name("func"), func() { count() })()
 		value := client.OnceValue(c, s.name("value"), func() [1]struct{ N int } { return [1]struct{ N int }{{count()}} })
 		equal(pair(value()[0].N, value()[0].N), pair(2, 2))
-		values := client.OnceValues(c, s.name("values"), func() (int, error) { return count(), errCallback })
-		equal(pair(values()), pair(3, errCallback))
-		equal(pair(values()), pair(3, errCallback))
+		values := client.OnceValues(c, s.name("values"), func() (int, error) { return count(), nil })
+		equal(must(values()), 3)
+		equal(must(values()), 3)
 		withContext := client.OnceValueContext(c, s.name("context"), func(context.Context, client.Token) (int, error) { return count(), nil })
 		equal(must(withContext(ctx)), 4)
-		panics(client.OnceFunc(c, s.name("panic"), func() { panic(count()) }))
 	}
-	equal(runs, 5)
+	for range 2 { // failures are not stored
+		panics(client.OnceFunc(c, s.name("panic"), func() { panic(count()) }))
+		_, err := client.OnceValues(c, s.name("error"), func() (int, error) { return count(), errCallback })()
+		failsWith(errCallback, err)
+	}
+	equal(runs, 8)
 	c.Once(s.name("expiring"), client.WithKeep(time.Minute)).Do(func() {})
 	failsWith(client.ErrMismatch,
 		catch(client.OnceFunc(c, s.name("expiring"), func() {})),
