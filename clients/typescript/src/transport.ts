@@ -372,12 +372,13 @@ export class Transport {
     // An empty node fails requests just as a node of the client's cluster does without a leader. Only its status tells them apart.
     const mayBeOwn = (node: Node): boolean => node.fault?.cluster === "own" && !answers.some((status) => status.node === node && !status.cluster);
     const gone = this.#mayBeRestored() && !this.nodes.some(mayBeOwn) && !answers.some(({ cluster }) => cluster === this.cluster);
-    const foreign = gone && answers.filter(({ ready }) => ready).length === this.nodes.length;
+    const pinned = this.settings.cluster !== undefined;
+    const restored = pinned ? [] : answers.filter((status) => status.cluster_id === own || status.restored_from?.includes(own));
+    const foreign = gone && restored.length === 0 && answers.filter(({ ready }) => ready).length === this.nodes.length;
     this.#foreignSince = foreign ? (this.#foreignSince ?? monotonic()) : undefined;
-    if (!gone || this.settings.cluster !== undefined) return;
-    const restored = answers.filter((status) => status.cluster_id === own || status.restored_from?.includes(own));
+    if (!gone || pinned) return;
     const replaced = this.settings.followsAnyCluster && foreign && outage >= REPLACED_AFTER;
-    const [next, ...further] = restored.length === 0 && replaced ? answers : restored;
+    const [next, ...further] = replaced ? answers : restored;
     if (!next || further.some(({ cluster }) => cluster !== next.cluster)) return;
     this.cluster = next.cluster;
     this.current = next.node;

@@ -78,13 +78,15 @@ describe("another cluster", { concurrency: true, timeout: 240_000 }, () => {
     });
   }
 
-  test("that was restored is followed beside an empty node, but not beside a node of the old cluster", async (t) => {
+  test("that was restored is followed beside an empty node, but not beside a second restore or a node of the old cluster", async (t) => {
     const [restored, second] = [await startEndpoint(t), await startEndpoint(t)];
     await other.connect(t).map("restored").set("new", 1);
     const { ended } = await established(old.connect(t, { endpoints: [restored.address, second.address], outageLimit: 0 }).map("restored").watch());
     restored.replace({ ...after, restored_from: [before.cluster_id] });
-    second.replace({ ...before, ready: false }, noLeader);
+    second.replace({ ...after, cluster_id: "another", restored_from: [before.cluster_id] });
     assert.equal(await Promise.race([ended, until(() => second.surveys >= 3)]), undefined);
+    Object.assign(second, { status: { ...before, ready: false }, serve: noLeader });
+    assert.equal(await Promise.race([ended, until(() => second.surveys >= 6)]), undefined);
     second.status = { cluster_id: "", ready: false };
     assert.equal((await ended).value.key, "new");
   });
