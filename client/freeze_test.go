@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/testenv"
@@ -81,6 +82,25 @@ func TestTryLockAfterFreezeThatCostAHold(t *testing.T) {
 		c.Suspend(12 * time.Second)
 		wantEqual(t, "TryLock", c.Mutex("m").TryLock(), true)
 		wantErr(t, h.Unlock(t.Context()), client.ErrLost)
+	})
+}
+
+// The cluster has probably forgotten that session, so it could not report whether the change took effect.
+func TestNothingIsSentInASessionThatExpiredDuringAFreeze(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, sessions := new(scripted), make(chan uint64, 10)
+		n.stream = func(_ *coordv1.Attach, s coordv1.SessionService_AttachServer) error {
+			for session := n.opened.Load(); ; sessions <- session {
+				if _, err := s.Recv(); err != nil {
+					return err
+				}
+			}
+		}
+		c := n.dial(t)
+		synctest.Wait()
+		c.Suspend(2 * time.Hour)
+		wantErr(t, client.NewChan[int](c, "c", 1).SendContext(within(t, time.Second), 1), context.DeadlineExceeded)
+		wantEqual(t, "session of the first frame", <-sessions, 2)
 	})
 }
 
