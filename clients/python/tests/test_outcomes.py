@@ -181,18 +181,37 @@ def test_a_job_may_return_an_iterator_whose_work_is_done(trial):
 
 
 @pytest.mark.parametrize("kind, record", [("with job", "requeued"), ("once", "failed")])
-def test_work_that_returns_after_the_loss_of_an_enclosing_hold_does_not_count(client, operator, name, kind, record):
+@pytest.mark.parametrize("ending", ["loss", "end of grace"])
+def test_work_that_stops_for_an_enclosing_hold_does_not_count(client, operator, name, kind, record, ending):
     def stop_early(hold):
-        operator.take_away(user, "lock", name)
+        if ending == "loss":
+            operator.take_away(client, "election", name)
+        stop.set()
         until(lambda: hold.lost)
 
-    def run():
-        with user.lock(name):
-            call(user, kind, name, stop_early)
+    trial, stop = Trial(client, client, kind, name), threading.Event()
+    trial.job = Job(client.election(name).run, lambda _: call(client, kind, name, stop_early), stop=stop)
+    assert trial.record() == record and trial.job.result() is None
 
-    trial = Trial(user := client, client, kind, name)
-    trial.job = Job(run)
-    assert trial.record() == record and type(trial.job.exception()) is coordd.HoldLost
+
+@pytest.mark.parametrize("kind", ["work", "with job"])
+def test_a_job_that_acknowledges_after_its_notice_is_done(trial, kind):
+    def finish(job):
+        trial.user.shutdown(0)
+        until(lambda: job.lost)
+        job.ack()
+
+    async def async_finish(job):
+        with contextlib.suppress(asyncio.CancelledError):
+            await trial.user.shutdown(0)
+            await async_until(lambda: job.lost and kind != "work")  # a worker also cancels the task
+        await job.ack()
+
+    if isinstance(trial.user, coordd.Client):
+        trial.job = Job(call, trial.user, kind, trial.name, finish)
+    else:
+        trial.job = Job(asyncio.run, call(trial.user, kind, trial.name, async_finish))
+    assert trial.record() == "done" and not trial.job.exception()
 
 
 @in_event_loop
