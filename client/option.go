@@ -103,8 +103,8 @@ func WithMetadata(key, value string) Option {
 // open, calls behave as they do during an outage: they block, and Try methods time out.
 //
 // Dial still rejects invalid options and unreadable files, but it cannot report a wrong address,
-// certificate, token or cluster ID. The client keeps retrying and logs the cause once per minute. Use
-// [Client.Ping] to check the connection.
+// certificate, token or cluster ID. The client keeps retrying and logs the cause once per minute. With a
+// wrong cluster ID, calls fail with [ErrWrongCluster] after 30 s. Use [Client.Ping] to check the connection.
 func WithLazyConnect() Option { return option(func(c *config) { c.lazy = true }) }
 
 // WithTLS enables TLS with the given configuration. To reload rotated certificates from disk, use
