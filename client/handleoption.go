@@ -60,22 +60,21 @@ type handleConfig struct {
 }
 
 // handleOptions returns the configuration of a handle of the given kind.
-func (c *Client) handleOptions(kind Kind, opts []HandleOption) handleConfig {
-	return c.applyOptions(kind.String(), opts, func(o handleOption) bool { return o.kinds&kinds(kind) != 0 })
+func (*Client) handleOptions(kind Kind, opts []HandleOption) handleConfig {
+	return applyOptions(kind.String(), opts, func(o handleOption) bool { return o.kinds&kinds(kind) != 0 })
 }
 
 // onlyOptions is like handleOptions, but for composite handles such as Flight, which accept only the
 // named options.
-func (c *Client) onlyOptions(kind string, opts []HandleOption, names ...string) handleConfig {
-	return c.applyOptions(kind, opts, func(o handleOption) bool { return slices.Contains(names, o.name) })
+func (*Client) onlyOptions(kind string, opts []HandleOption, names ...string) handleConfig {
+	return applyOptions(kind, opts, func(o handleOption) bool { return slices.Contains(names, o.name) })
 }
 
-func (c *Client) applyOptions(kind string, opts []HandleOption, applies func(handleOption) bool) handleConfig {
+func applyOptions(kind string, opts []HandleOption, applies func(handleOption) bool) handleConfig {
 	h := handleConfig{maxWorkerBackoff: retry.MaxFailurePause}
 	for _, o := range opts {
 		o := o.handle()
 		if o.set(&h); !applies(o) {
-			c.session.warnOnce("option does not apply to this kind of object", "option", o.name, "kind", kind)
 			h.invalid = errors.Join(h.invalid, fmt.Errorf("%w: %s does not apply to this kind of object (%s); remove the option", ErrInvalid, o.name, kind))
 		}
 	}
@@ -212,12 +211,4 @@ func checkText(what, text string, most int) error {
 		return fmt.Errorf("%w: the %s is not valid UTF-8", ErrInvalid, what)
 	}
 	return nil
-}
-
-// checkWaitOptions returns an error if the options are invalid.
-func (h handleConfig) checkWaitOptions(kind Kind) error {
-	if h.group != "" && kind == KindLimiter {
-		return fmt.Errorf("%w: WithGroup applies only to a semaphore", ErrInvalid)
-	}
-	return h.invalid
 }

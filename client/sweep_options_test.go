@@ -14,13 +14,13 @@ import (
 )
 
 // This sweep combines every handle option with every way to acquire a hold, and the options that outlast a
-// hold with every way to end it. Either the option takes effect, or the client reports the combination.
+// hold with every way to end it. Either the option takes effect, or the client refuses the combination.
 
 // A sweptOption describes a handle option.
 type sweptOption struct {
 	name   string
 	option client.HandleOption
-	kinds  []client.Kind // for which it must take effect; it must be reported for all others
+	kinds  []client.Kind // for which it must take effect; it must be refused for all others
 
 	// check runs while the client has the hold, and reports whether the option takes effect.
 	check func(x *optionScene) bool
@@ -169,13 +169,12 @@ func (x *optionScene) play(e ending) {
 	defer x.release(errStopped)
 	err := x.acquire()
 	settle()
-	reported := errors.Is(err, client.ErrInvalid) || x.log.Count("level=WARN") > 0
 	switch o := x.option; {
 	case !o.appliesTo(x.way):
-		if !reported {
-			x.errorf("the option does not apply, but the client did not report that; error: %v", err)
+		if !errors.Is(err, client.ErrInvalid) {
+			x.errorf("the option does not apply, but the client did not refuse it; error: %v", err)
 		}
-	case err != nil || reported:
+	case err != nil || x.log.Count("level=WARN") > 0:
 		x.errorf("the option should apply, but got the error %v and the warnings %q", err, x.log.String())
 	case o.check != nil:
 		if !o.check(x) {

@@ -35,7 +35,7 @@ func (h *Hold) Wanted() <-chan struct{} {
 
 // askForNotification applies WithWanted to a new request (rule F13).
 func (r *acquireRequest) askForNotification() error {
-	if r.ref.Kind != KindLock || r.shared {
+	if r.shared {
 		return fmt.Errorf("%w: WithWanted applies only to an exclusive lock; use a handle without it", ErrInvalid)
 	}
 	r.wanted, r.wait.Arms[0].Notify = true, true

@@ -86,18 +86,6 @@ func TestPriorityOfLocksAndSemaphores(t *testing.T) {
 	})
 }
 
-func TestOptionWithoutMeaningIsLoggedOnce(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-		var log logBook
-		c := cluster.Dial(log.option())
-		for range 2 {
-			client.NewMap[int, int](c, "m", client.WithKeep(time.Hour), client.WithCodec(client.JSON())).Store(1, 1)
-			c.Mutex("m", client.WithCodec(client.JSON()), client.WithPriority(1))
-		}
-		wantEqual(t, "warnings", log.find(`option=(\w+) kind=(\w+)`), []string{"WithKeep map", "WithCodec lock"})
-	})
-}
-
 func TestZeroHandleSaysHowToMakeOne(t *testing.T) {
 	for maker, use := range map[string]func(){
 		"Client.Mutex":     new(client.Mutex).Lock,

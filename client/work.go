@@ -52,9 +52,6 @@ func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context
 	if concurrency < 1 || concurrency > maxConcurrency {
 		return fmt.Errorf("work on %s: %w: concurrency %d is not between 1 and %d", ch.ref, ErrInvalid, concurrency, maxConcurrency)
 	}
-	if ch.cfg.invalid != nil {
-		return fmt.Errorf("work on %s: %w", ch.ref, ch.cfg.invalid)
-	}
 	grace := defaultWorkGrace
 	if ch.cfg.hasGrace {
 		grace = ch.cfg.grace
