@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"sync/atomic"
 	"testing"
@@ -179,7 +180,9 @@ func TestInterruptedJobCanAcknowledgeItself(t *testing.T) {
 				testenv.Must(t, c.Close())
 			}
 			stop()
-			<-result
+			if err := <-result; !errors.Is(err, client.ErrClientClosed) {
+				testenv.Must(t, err)
+			}
 			wantEqual(t, "jobs and their next attempts after "+how, drain(t, cluster.Dial(), "jobs"), "2/1")
 			wantEqual(t, "warnings after "+how, log.String(), "")
 		})
