@@ -137,7 +137,7 @@ func TestOrdinaryValuesArriveIntact(t *testing.T) {
 		"ORM row": intactValue(ormUser{
 			ormModel{1, someTime, someTime, deletedAt{someTime, true}}, sql.NullString{String: "a", Valid: true}, sql.Null[int]{}, &ormUser{},
 		}),
-		"SDK input":                 intactValue(sdkInput{Bucket: new("a")}),
+		"SDK input":                 intactValue(sdkInput{Bucket: new("a"), sdkMarker: sdkMarker{}}),
 		"sql.NullTime":              intactValue(sql.NullTime{Time: someTime, Valid: true}),
 		"decimal":                   intactValue([]decimal{{150, 2}}),
 		"UUID":                      intactValue(map[uuid][]uuid{{1}: {{2}}}),
