@@ -37,7 +37,7 @@ func flightBugs() []bug {
 			"	ctx, stop := context.WithCancel(detached(caller.ctx))\n	defer context.AfterFunc(caller.ctx, func() { h.session.release(h) })()\n",
 		}}},
 		{"flight-own-error", "the error of a function is not shared, so that each waiter runs its own", catcher, []edit{{
-			call, "h.completeOnce(ctx, encodeFlightError(failure), coordv1.OnceEnd_ONCE_END_RETURNED, shortestKeep)", "h.Err()",
+			call, "h.completeOnce(ctx, encodeFlightError(failure), shortestKeep)", "h.Err()",
 		}}},
 		{"flight-not-stored", "the result of a once that expires is not stored for a waiter that is out of reach", catcher, []edit{{
 			"internal/core/machine/grant.go", "return m.version >= core.VersionOfOnceResults &&", "return false &&",
