@@ -162,7 +162,8 @@ class Rounds:
     async def _delete_group(self, calls: Calls, ended: Round) -> None:
         """Delete the group of a round. If a party has died, it was cut short, and the cluster would keep it."""
         with contextlib.suppress(Error):  # normally, there is no such group
-            await calls.change(Call(self._what, "objects:delete", {"kind": "KIND_WAIT_GROUP", "name": self._once(ended).name}))
+            group = {"kind": "KIND_WAIT_GROUP", "name": self._once(ended).name}
+            await calls.change(Call(self._what, "objects:delete", group))
 
     def _once(self, of: Round) -> Once:
         return Once(self._what, f"{self._name}/{of.id}")
