@@ -63,11 +63,8 @@ func (h handleConfig) codecOrJSON() Codec {
 	return h.codec
 }
 
-// jsonTypes is unused.
-type jsonTypes struct{}
-
 // encode converts v to the bytes that the cluster stores.
-func encode[T any](_ *session, c Codec, v T) (b []byte, err error) {
+func encode[T any](c Codec, v T) (b []byte, err error) {
 	if c == JSON() {
 		b, err = c.Marshal(new(v)) // a pointer preserves the static type, and makes v addressable
 	} else {

@@ -254,6 +254,7 @@ func TestOnceWithAStoredFailure(t *testing.T) {
 		}).dial(t)
 		mustPanic(t, client.ErrMismatch, func() { c.Once("panicked").Do(nil) })
 		wantErr(t, c.Once("panicked").DoContext(t.Context(), nil), client.ErrMismatch)
+		wantErr(t, errOf(client.Select(t.Context(), c.Once("panicked").OnDone())), client.ErrMismatch)
 		wantEqual(t, "a stored error", fmt.Sprint(client.OnceValues[int, error](c, "failed", nil)()), "7 broken")
 	})
 }

@@ -73,7 +73,7 @@ func (ch *Chan[T]) SendAll(ctx context.Context, values iter.Seq[T]) (int, error)
 func (ch *Chan[T]) encodeAll(ctx context.Context, values iter.Seq[T], q *sendQueue) error {
 	defer q.close()
 	for v := range values {
-		element, err := encode(ch.session, ch.codec, v)
+		element, err := encode(ch.codec, v)
 		if err != nil {
 			return opError(ch.ref, err)
 		}

@@ -76,10 +76,7 @@ export async function submitJob(client: Client, file: string) {
 export async function processJobs(client: Client) {
   process.once("SIGTERM", () => void client.shutdown());
   const images = client.queue<string>("images", { capacity: 100 });
-  await images.work(async (job) => {
-    await work(`resize ${job.value}, attempt ${job.attempt}`, job.signal);
-    job.signal.throwIfAborted(); // requeues the job in case work stopped early
-  });
+  await images.work((job) => work(`resize ${job.value}, attempt ${job.attempt}`, job.signal));
 }
 
 export async function limitRate(client: Client, cities: string[]) {
