@@ -47,7 +47,7 @@ func (m *Map[K, V]) compare(ctx context.Context, action string, verb coordv1.Map
 			return false, contextEnded(ctx, action+m.ref.String(), nil)
 		case lost != "":
 			return false, opError(action+m.ref.String(), fmt.Errorf("%w: the stored value has data that %v does not preserve (%s); "+
-				"add or widen the field, or overwrite the entry with Store", ErrMismatch, reflect.TypeFor[V](), lost))
+				"make the type preserve it, or overwrite the entry with Store", ErrMismatch, reflect.TypeFor[V](), lost))
 		}
 		expected = stored
 	}

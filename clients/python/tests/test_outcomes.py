@@ -110,6 +110,11 @@ def in_pool(function):
         return pool.submit(function)
 
 
+def in_pool_map(function):
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        return pool.map(lambda _: function(), [1])
+
+
 async def async_generator():
     yield
 
@@ -120,7 +125,7 @@ EXCEPTIONS = {
 }
 UNFINISHED = {
     "generator": lambda: (row for row in [1]), "async generator": lambda: async_generator(),
-    "coroutine": lambda: asyncio.sleep(0), "map": lambda: map(print, [1]),
+    "coroutine": lambda: asyncio.sleep(0, "first"), "map": lambda: map(print, [1]),
 }
 
 
@@ -163,14 +168,18 @@ def test_a_cancelled_task_records_no_success(client, aclient, name, kind):
 @pytest.mark.parametrize("result", UNFINISHED)
 def test_a_function_that_only_prepares_its_work_fails(trial, kind, result, caplog):
     trial.start(UNFINISHED[result])
+    if result == "coroutine" and isinstance(trial.user, coordd.AsyncClient):  # it awaits the result
+        assert trial.record() == "done"
+        return
     assert trial.record() == "failed"
     assert until(lambda: "TypeError" in caplog.text) if kind == "work" else type(trial.job.exception()) is TypeError
 
 
 @pytest.mark.parametrize("kind", ["work", "once"])
 @pytest.mark.parametrize("function, record", [(lambda: "first", "done"), (raising(OSError), "failed")])
-def test_a_future_of_a_pool_decides_the_outcome(trial, function, record):
-    trial.start(lambda: in_pool(function))
+@pytest.mark.parametrize("submit", [in_pool, in_pool_map])
+def test_a_future_of_a_pool_decides_the_outcome(trial, submit, function, record):
+    trial.start(lambda: submit(function))
     assert trial.record() == record and (record == "failed" or not trial.job.exception())
 
 

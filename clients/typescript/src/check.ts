@@ -1,6 +1,6 @@
 // Checks of arguments. Each returns its value, or throws an error that names the argument.
 
-import { inspect, types } from "node:util";
+import { inspect, promisify, types } from "node:util";
 
 export const DAY = 86_400_000;
 
@@ -62,8 +62,8 @@ export function flag(what: string, value: unknown): boolean {
 export function callback<A, R>(value: (argument: A) => R): (argument: A) => Promise<R> {
   if (typeof value !== "function") throw new TypeError(`the callback must be a function, not ${show(value)}`);
   if (types.isGeneratorFunction(value)) throw new TypeError("the callback is a generator function, so calling it does not run it; use an async function");
-  if (value.length > 1) {
-    throw new TypeError("the callback gets only one argument; return a promise instead of calling done, and give other parameters a default");
+  if (value.length > 1 && !(promisify.custom in value)) {
+    throw new TypeError("the callback gets only one argument; return a promise instead of calling done, or pass (argument) => f(argument) if it already does");
   }
   return async (argument) => {
     const result = await value(argument);

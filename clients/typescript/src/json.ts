@@ -13,8 +13,8 @@ const LITERALS = /"(?:[^"\\]|\\.)*"|\d[\d.eE+-]*/g;
 /** Matches any number that might be too large, so that other JSON needs no closer look. */
 const LARGE_NUMBER = /(?<![\d.])\d{16}|[eE]\+?\d{3,}(?![\w"-])/;
 
-/** Matches an access to a private field, but not a call of a private method. */
-const PRIVATE_FIELD = /\bthis\.#[\w$]+(?![\w$(])/;
+/** Matches an access to a private field, even if TypeScript, Babel or esbuild has compiled it, but not a call of a private method. */
+const PRIVATE_FIELD = /\bthis\.#[\w$]+(?![\w$(])|PrivateFieldGet\)?\(this, [\w$]+, "f"|_classPrivateFieldInitSpec\(this|__privateGet\(this/;
 
 /** A stored value is not JSON, or JavaScript cannot represent it. */
 export class Undecodable extends CoorddError {}
@@ -62,14 +62,14 @@ function problemOfObject(object: object): string | false {
   if (Array.isArray(object)) return Object.keys(object).length > object.length && "an array with named properties; use an object, or [...array]";
   const tag = check.tagOf(object);
   if (tag !== "Object") return `an object of type ${tag}; ${adviceFor(object)}`;
-  const hidden = classesOf(object).find(
-    (prototype) => hasPrivateFields(prototype) || (Object.keys(object).length === 0 && Object.getOwnPropertyNames(prototype).length > 1),
-  );
+  const hasGetters = (prototype: object): boolean => Object.values(Object.getOwnPropertyDescriptors(prototype)).some((property) => "get" in property);
+  const hidden = classesOf(object).find((prototype) => hasPrivateFields(prototype) || (Object.keys(object).length === 0 && hasGetters(prototype)));
   return hidden !== undefined && `an instance of ${hidden.constructor.name} with private state; add a toJSON method, or copy its data to a plain object`;
 }
 
 function adviceFor(object: object): string {
   if (types.isPromise(object)) return "await it";
+  if (types.isBoxedPrimitive(object)) return "call valueOf()";
   if (Symbol.iterator in object) return "convert it with Array.from()";
   return "copy its content to a string or a plain object";
 }

@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { promisify } from "node:util";
 import { Client } from "coordd";
 
 const directory = mkdtempSync(join(tmpdir(), "coordd-test-"));
@@ -175,6 +176,7 @@ for (const [name, [call]] of Object.entries(withCallback)) {
     await refuses(() => call(async function* () {}), /is a generator function/);
     await refuses(() => call(() => {}, {}), /pass it last/);
     await accepts(() => call((hold, retries = 3) => [hold, retries]));
+    await accepts(() => call(promisify((hold, done) => done(null, hold))));
   });
 }
 

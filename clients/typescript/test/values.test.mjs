@@ -42,6 +42,15 @@ class Transpiled {
   constructor() { states.set(this, 1999); }
   get cents() { return states.get(this); }
 }
+const __classPrivateFieldGet = (receiver, state) => state.get(receiver);
+class Compiled {
+  currency = "EUR";
+  constructor() { states.set(this, 1999); }
+  cents() { return __classPrivateFieldGet(this, states, "f"); }
+}
+class Interval {
+  toString() { return `${this.seconds ?? 0} s`; }
+}
 class Ping { // eslint-disable-line @typescript-eslint/no-extraneous-class -- a message without fields
 }
 const message = Object.assign(Object.create({ [Symbol("type")]: "Order" }), { id: "1" });
@@ -59,6 +68,7 @@ const accepted = {
   "a row with a hidden connection": [Object.defineProperty({ id: 7, [Symbol()]: new Map() }, "db", { value: new Map() }), { id: 7 }],
   "an ORM model with toJSON": [new Model(), { id: 7 }],
   "an entity with getters and methods": [new User(), { first: "Ada", last: "Lovelace" }],
+  "an empty instance with methods": [new Interval(), {}],
   "an own getter": [{ get total() { return 3; } }, { total: 3 }],
   "a decimal": [new Decimal(), "19.99"],
   "a generated message": [message, { id: "1" }],
@@ -100,6 +110,8 @@ const refused = {
   "a match": [/a/.exec("a"), /\[\.\.\.array\]/, (match) => [...match], ["a"]],
   "a private field beside a public one": [new Money(), /Money.*toJSON/, () => new (class extends Money { toJSON() { return this.cents; } })(), 1999],
   "an inherited private field": [new Price(), /a plain object/, ({ cents, currency }) => ({ cents, currency }), { cents: 1999, currency: "EUR" }],
+  "a boxed string": [Object("ab"), /valueOf/, (boxed) => boxed.valueOf(), "ab"],
+  "a compiled private field beside a public one": [new Compiled(), /a plain object/, (price) => ({ cents: price.cents() }), { cents: 1999 }],
   "a transpiled private field": [new Transpiled(), /a plain object/, ({ cents }) => ({ cents }), { cents: 1999 }],
 };
 

@@ -64,11 +64,17 @@ func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run fu
 		return err
 	}
 	cmd, fail := process.LookUp(o.argv)
-	if fail != nil {
+	if fail != nil && claim.Kind != client.KindWaitGroup {
 		return fail
 	}
 	a.Log() // makes standard error non-blocking, even for the final error message
 	defer r.catchSignals(ctx)()
+	if fail != nil { // join the wait group anyway, so that leaving it cuts it short
+		if c, hold, _ := r.acquire(ctx, nil); c != nil {
+			r.release(ctx, c, hold)
+		}
+		return fail
+	}
 	if !o.confined {
 		r.launcher = process.NewLauncher(a)
 		defer r.launcher.Close()

@@ -30,7 +30,7 @@ func (r *runner) runTask(c *client.Client, hold Hold, cmd *process.Command) (*pr
 	}
 	sig := child.InterruptedBy()
 	return child, r.failure(humanize.Quote(r.argv[0])+" exited with 0 after "+unix.SignalName(sig)+", so it does not count as done",
-		"to let it finish during a shutdown, set --grace to more than its run time", app.ExitSignal+int(sig))
+		"to let it finish during a shutdown, use SIGTERM and set --grace to more than its run time", app.ExitSignal+int(sig))
 }
 
 // runAndComplete runs a task, and records its success.

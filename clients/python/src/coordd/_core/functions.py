@@ -5,6 +5,7 @@ import inspect
 import threading
 import traceback
 from collections.abc import AsyncGenerator, Coroutine, Generator
+from typing import TypeIs
 
 from . import native
 
@@ -17,12 +18,18 @@ def check_function(function: object) -> None:
         raise TypeError(f"{function!r} is a generator function, so calling it does not run it; remove its `yield`")
 
 
-def check_result(result: object, advice: str) -> None:
-    """Raise TypeError if a function has returned work that has yet to run. `advice` says how to await such work."""
+def is_pool_map(result: object) -> TypeIs[Generator[object]]:
+    """Report whether this is the result of `Executor.map`, the only generator whose work has already been started."""
+    frame = result.gi_frame if inspect.isgenerator(result) else None
+    return frame is not None and frame.f_globals.get("__package__") == "concurrent.futures"
+
+
+def check_result(result: object) -> None:
+    """Raise TypeError if a function has returned work that has yet to run."""
     if isinstance(result, (Coroutine, asyncio.Future)):
         if inspect.iscoroutine(result) and inspect.getcoroutinestate(result) == inspect.CORO_CREATED:
             result.close()  # otherwise Python reports the same mistake again
-        raise TypeError(f"the function returned {result!r}, which nothing awaits; {advice}")
+        raise TypeError(f"the function returned {result!r}, which nothing awaits; use AsyncClient")
     if isinstance(result, (Generator, AsyncGenerator, map)):
         raise TypeError(f"the function returned {result!r}, which nothing runs; iterate over it inside the function")
 
