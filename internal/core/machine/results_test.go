@@ -131,8 +131,8 @@ func TestDrainingFreesSpace(t *testing.T) {
 	r.sendLarge("q", 1)
 	r.wantDropped(r.outcome(last, workers*each-each, receive))
 	r.wantLargeValue(r.outcome(last, workers*each-1, receive), workers*each-1)
-	r.wantLargeValue(r.outcome(last, "new", receive), 0) // no retry has taken it
-	r.wantLargeValue(r.outcome(small, 0, chanOp(recvArm("other", 1000))), 0)    // within its equal share
+	r.wantLargeValue(r.outcome(last, "new", receive), 0)                     // no retry has taken it
+	r.wantLargeValue(r.outcome(small, 0, chanOp(recvArm("other", 1000))), 0) // within its equal share
 	if e := r.outcome(concurrent, 0, chanOp(recvArm("tiny", 1))); e.Data != "element" {
 		t.Errorf("a session with little data has lost it: %+v", e)
 	}
