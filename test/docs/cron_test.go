@@ -31,6 +31,7 @@ func testCron(ctx context.Context, t *testing.T, dir, endpoint string) {
 			e.output += program
 		}
 		if strings.HasPrefix(e.script, "coordctl cron") && !strings.Contains(e.script, "--next") { // stop it after its first tick
+			e.script = strings.Replace(e.script, "cron", "cron --grace 1m", 1) // the signal can arrive before the command has exited
 			e.script += " > ticks &\nuntil [ -s ticks ]; do kill -0 $!; sleep 0.1; done; kill $!; wait $!; cat ticks; rm ticks"
 		}
 	}
