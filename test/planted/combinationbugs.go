@@ -5,13 +5,13 @@ func combinationBugs() []bug {
 	const machine, calls, options = "internal/core/machine/", "client TestSweepInterruptions", "client TestSweepOptions"
 	return []bug{
 		{"go-cancelled-task", "a cancelled GoContext leaves its task in the counter", calls, []edit{{
-			"client/waitgroup.go", "			s.startInSession(in, wg.addOp(-1))\n", "",
+			"client/waitgroup.go", "			s.startInSession(in, wg.addOp(-1, false))\n", "",
 		}}},
 		{"go-short-input", "SendAll succeeds although its input ended because of a cancellation", calls, []edit{{
 			"client/sendall.go", "	if ctx.Err() != nil {\n		return contextEnded(ctx, ch.ref.String(), nil)\n	}\n", "",
 		}}},
-		{"go-late-done", "Done of a lost task completes the task of another client", calls, []edit{{
-			"client/waitgroup.go", "		wg.session.tasks.add(wg.ref.Name, in, delta)\n", "		_ = in\n",
+		{"go-cancelled-task-done", "a task that GoContext has cancelled counts as done", "client TestWaitGroupTaskOutcomes", []edit{{
+			"client/waitgroup.go", "*unfinished = inner.Err() != nil", "*unfinished = false",
 		}}},
 		{"go-cond-delay", "a lock loses its lock delay in Cond.Wait", options, []edit{{
 			machine + "conds.go", "max(op.LockDelay, h.Options.Get().Delay)", "op.LockDelay",
