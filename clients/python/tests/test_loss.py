@@ -229,6 +229,18 @@ def test_a_lost_leader_is_told(client, operator, name):
         leadership.proclaim("b")
 
 
+def test_a_revoked_waiter_is_not_granted(connect, client, operator, name):
+    def acquire():
+        with connect(ttl=3600).lock(name, interrupt=False):  # no renewal tells it of the revocation
+            return operator.holders("lock", name)[0]["session_id"]
+
+    with client.lock(name):
+        job = Job(acquire)
+        [waiter] = operator.await_waiters("lock", name)
+        operator.revoke(waiter, now=False)
+    assert job.result() != waiter["session_id"]
+
+
 def test_a_party_that_loses_its_lease_breaks_the_barrier(client, operator, name):
     barrier = client.barrier(name, 2)
     job = Job(barrier.wait)

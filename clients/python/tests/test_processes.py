@@ -209,6 +209,7 @@ def test_another_party_takes_the_place_of_one_that_was_killed(start, client, ope
     assert_blocked(*jobs)
     assert sorted([barrier.wait(), *results(jobs)]) == [0, 1, 2]
     assert sorted(results([Job(barrier.wait) for _ in range(3)])) == [0, 1, 2]
+    assert not operator.request(f"/v1/objects?kind=wait_group&prefix={name}/")["objects"]  # it was cut short
 
 
 def test_a_party_that_is_killed_in_the_action_does_not_leave_the_others_waiting(start, client, operator, name):
