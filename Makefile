@@ -404,7 +404,7 @@ bin/python-%t/requirements.txt: test/requirements.txt
 	elif command -v micromamba >/dev/null; then \
 		micromamba create -q -y --no-pyc -p '$(CURDIR)/$(@D)' --override-channels -c conda-forge python-freethreading=$* pip; \
 	else echo "Install python$*t, or install micromamba so that make can fetch it, or choose another version with FREETHREADED." >&2; exit 1; fi
-	$(@D)/bin/python $(PIPINSTALL) -c $< pytest opentelemetry-sdk
+	$(@D)/bin/python $(PIPINSTALL) -c $< pytest opentelemetry-sdk django pydantic
 	cp $< $@
 
 # Debian lacks the Kubernetes servers. Without micromamba, the tests look in PATH and report what is missing.
