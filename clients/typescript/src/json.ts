@@ -16,6 +16,8 @@ const LARGE_NUMBER = /(?<![\d.])\d{16}|[eE]\+?\d{3,}(?![\w"-])/;
 /** Matches an access to a private field, even if TypeScript, Babel or esbuild has compiled it, but not a call of a private method. */
 const PRIVATE_FIELD = /\bthis\.#[\w$]+(?![\w$(])|PrivateFieldGet\)?\(this, [\w$]+, "f"|_classPrivateFieldInitSpec\(this|__privateGet\(this/;
 
+const { rawJSON } = JSON as unknown as { rawJSON: (text: string) => unknown };
+
 /** A stored value is not JSON, or JavaScript cannot represent it. */
 export class Undecodable extends CoorddError {}
 
@@ -29,7 +31,8 @@ export function stringify(what: string, value: unknown, maxBytes: number): strin
   function checkPart(this: Record<string, unknown>, key: string, part: unknown): unknown {
     const problem = key.isWellFormed() ? problemOf(part, this, key) : "a key with a lone surrogate; call toWellFormed()";
     if (problem) throw new TypeError(`${what}${key && ` at ${check.show(key)}`} cannot be stored as JSON, because it contains ${problem}`);
-    return part;
+    // JavaScript pads a large number with zeros, which other languages would read as a different integer.
+    return typeof part === "number" && Math.abs(part) > Number.MAX_SAFE_INTEGER && !isExact(String(Math.abs(part))) ? rawJSON(part.toExponential()) : part;
   }
   const json = JSON.stringify(value, checkPart) as string | undefined;
   if (json === undefined) throw new TypeError(`${what} must be a JSON value, not ${check.show(value)}`);
@@ -89,10 +92,10 @@ function hasPrivateFields(prototype: object): boolean {
   return privateFields.get(prototype) === true;
 }
 
-/** Reports whether JavaScript can read an unsigned JSON number. An integer must keep its digits when it is printed or sent again. */
+/** Reports whether an unsigned JSON number keeps its value in JavaScript. An integer must also keep its digits when it is printed. */
 function isExact(literal: string): boolean {
   const number = Number(literal);
-  return Number.isFinite(number) && (/\D/.test(literal) || String(number) === literal);
+  return Number.isFinite(number) && (/\D/.test(literal) || (String(number) === literal && BigInt(number) === BigInt(literal)));
 }
 
 export function base64Of(text: string): string {

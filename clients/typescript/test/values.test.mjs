@@ -182,13 +182,13 @@ test("a random value arrives equal, or is refused before it is sent", (t) => {
   assert(refusals > 100 && refusals < 2500, `${refusals} refusals`);
 });
 
-test("a random integer from another language keeps its digits, or is refused", (t) => {
+test("a random integer from another language is read exactly, or is refused", (t) => {
   const random = randomSource(t);
   for (let i = 0; i < 5000; i++) {
     const integer = BigInt(random(2 ** 31) - 2 ** 30) * BigInt(random(2 ** 31)) * BigInt(2 + random(9)) ** BigInt(random(6)) >> BigInt(random(20));
     const number = Number(integer);
     const text = [`${integer}`, `[0.5,${integer}]`, `{"\\\\": ${integer}}`][i % 3];
-    if (String(number) === String(integer)) assert.deepEqual(read(text), JSON.parse(text));
+    if (BigInt(number) === integer && String(number) === String(integer)) assert.deepEqual(read(text), JSON.parse(text));
     else assert.throws(() => read(text), /JavaScript would round, so write it as a string/, text);
   }
   assert.throws(() => read("[-1.5E+400]"), /would round/);
