@@ -204,6 +204,26 @@ func TestOnceWithARefusedResultIsDone(t *testing.T) {
 	})
 }
 
+func TestOnceRefusesATypeBeforeRunningItsFunction(t *testing.T) {
+	type payment struct{ cents int }
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c := cluster.Dial()
+		f := func() payment { t.Error("the function ran"); return payment{1999} }
+		withContext := func(context.Context, client.Token) (payment, error) { return f(), nil }
+		for name, got := range map[string]any{
+			"value":   panicOf(func() { client.OnceValue(c, "value", f)() }),
+			"first":   panicOf(func() { _, _ = client.OnceValues(c, "first", func() (payment, error) { return f(), nil })() }),
+			"second":  panicOf(func() { client.OnceValues(c, "second", func() (int, payment) { return 1, f() })() }),
+			"context": errOf(client.OnceValueContext(c, "context", withContext)(t.Context())),
+		} {
+			if err, _ := got.(error); !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "unexported field cents") {
+				t.Errorf("%s: got %v, want ErrInvalid with advice", name, got)
+			}
+			wantEqual(t, name+": the fixed program's value", client.OnceValue(c, name, func() int { return 1999 })(), 1999)
+		}
+	})
+}
+
 // onceNode answers the waits and completions of a client with the given functions.
 func onceNode(answer func(op *coordv1.Op, out *coordv1.Outcome)) *scripted {
 	return &scripted{stream: func(_ *coordv1.Attach, s coordv1.SessionService_AttachServer) error {

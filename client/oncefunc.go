@@ -23,7 +23,7 @@ import (
 func OnceFunc(c *Client, name string, f func()) func() {
 	call := syncStyleOnce(c, name, func() (struct{}, bool) { f(); return struct{}{}, true },
 		func(struct{}) ([]byte, error) { return nil, nil },
-		func(string, []byte) (struct{}, error) { return struct{}{}, nil }, true)
+		func(string, []byte) (struct{}, error) { return struct{}{}, nil }, true, nil)
 	return func() { call() }
 }
 
@@ -34,10 +34,11 @@ func OnceFunc(c *Client, name string, f func()) func() {
 // A non-nil error is a failure, so it is not stored. The returned function keeps returning that error,
 // while other processes run their own function.
 //
-// If f succeeds but its value is refused, the Once is done without a value. Then f never runs again, and
-// every call panics.
+// If [JSON] refuses the type T, the call panics instead of running f. If only f's value is refused, the
+// Once is done without a value. Then f never runs again, and every call panics.
 func OnceValue[T any](c *Client, name string, f func() T) func() T {
-	return syncStyleOnce(c, name, func() (T, bool) { v := f(); return v, !isFailure(v) }, encodeResult, decodeResult[T], isShareable[T]())
+	return syncStyleOnce(c, name, func() (T, bool) { v := f(); return v, !isFailure(v) },
+		encodeResult, decodeResult[T], isShareable[T](), checkResultType[T]())
 }
 
 // OnceValues is like [OnceValue] for a function that returns two values.
@@ -45,7 +46,7 @@ func OnceValues[T1, T2 any](c *Client, name string, f func() (T1, T2)) func() (T
 	call := syncStyleOnce(c, name, func() (p resultPair[T1, T2], ok bool) {
 		p.first, p.second = f()
 		return p, !isFailure(p.first) && !isFailure(p.second)
-	}, resultPair[T1, T2].encode, decodePair[T1, T2], isShareable[T1]() && isShareable[T2]())
+	}, resultPair[T1, T2].encode, decodePair[T1, T2], isShareable[T1]() && isShareable[T2](), cmp.Or(checkResultType[T1](), checkResultType[T2]()))
 	return func() (T1, T2) {
 		p := call()
 		return p.first, p.second
@@ -54,14 +55,18 @@ func OnceValues[T1, T2 any](c *Client, name string, f func() (T1, T2)) func() (T
 
 // syncStyleOnce implements OnceFunc, OnceValue and OnceValues. The function f reports whether it has
 // succeeded. If shareable is set, the result is decoded only once, so that later calls do not allocate.
+// If badType is not nil, it is reported instead of running f.
 func syncStyleOnce[R any](c *Client, name string, f func() (R, bool),
-	encode func(R) ([]byte, error), decode func(op string, data []byte) (R, error), shareable bool,
+	encode func(R) ([]byte, error), decode func(op string, data []byte) (R, error), shareable bool, badType error,
 ) func() R {
 	o := c.Once(name)
 	o.lasting = true
 	var cached atomic.Pointer[R]
 	var panicked any // published by o.failure
 	run := func(context.Context, Token) (r onceResult, _ error) {
+		if badType != nil {
+			return r, opError(o.ref, badType)
+		}
 		defer func() {
 			if panicked = recover(); panicked != nil {
 				panic(panicked)
@@ -112,6 +117,9 @@ func OnceValueContext[T any](c *Client, name string, f func(ctx context.Context,
 func OnceValueOf[T any](o *Once, f func(ctx context.Context, t Token) (T, error)) func(ctx context.Context) (T, error) {
 	return func(ctx context.Context) (v T, err error) {
 		r, err := o.run(ctx, func(ctx context.Context, t Token) (r onceResult, _ error) {
+			if err := checkResultType[T](); err != nil {
+				return r, opError(o.ref, err)
+			}
 			v, err := f(ctx, t)
 			if err == nil {
 				r.data, r.refused = encodeResult(v)
@@ -165,6 +173,15 @@ func immutable(t reflect.Type) bool {
 	default: // a number, a string or a bool
 	}
 	return true
+}
+
+// checkResultType returns an error if every value of type T would be refused. A Once calls it before its function,
+// which could not run again after the program is fixed.
+func checkResultType[T any]() error {
+	if err := (jsonPlace{t: reflect.TypeFor[*T]()}).verdict().err; err != nil {
+		return fmt.Errorf("%w: encode as json: %w", ErrInvalid, err)
+	}
+	return nil
 }
 
 // encodeResult encodes the value of a Once or a Flight.

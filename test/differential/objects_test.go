@@ -127,6 +127,9 @@ func (p *program[T]) standardObjects() *objects[T] {
 		once: new(sync.Once), entries: new(standardMap[T]), value: sample[T].expected, gate: make(chan struct{}),
 	}
 	o.cond, o.onceValue = sync.NewCond(o.condLock), sync.OnceValue(func() T { return p.computeOnce(o) })
+	if !slices.ContainsFunc(p.samples, func(s sample[T]) bool { return s.difference != refused }) { // typeRefusedFirst
+		o.onceValue = p.onceResult.expected
+	}
 	for _, capacity := range p.capacities {
 		o.chans = append(o.chans, make(standardChan[T], capacity))
 	}

@@ -26,6 +26,7 @@ const (
 	numbersInAny
 	timeLocation
 	failureInHandle
+	typeRefusedFirst
 )
 
 func TestDifferencesAreListed(t *testing.T) {
@@ -43,6 +44,7 @@ func TestDifferencesAreListed(t *testing.T) {
 		numbersInAny:       "arrives as a `float64`",
 		timeLocation:       "the name of its location",
 		failureInHandle:    "only in the handle that saw it",
+		typeRefusedFirst:   "panics before the function runs",
 	} {
 		if !strings.Contains(string(manual), text) {
 			t.Errorf("docs/go.md does not say %q", text)
