@@ -7,6 +7,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 )
 
 // This file handles a handle whose settings differ from the stored ones, in methods that cannot report the mismatch.
@@ -28,16 +29,6 @@ func (s *session) warnOfMismatch(ref Ref, own string, difference *MismatchError)
 		"object", ref.String(), "program", own, "difference", difference.Error())
 }
 
-// lacksCompanion reports whether err means that this client can never use the companion, because of its name or the
-// client's permissions. The stored settings then apply, since denying every call would cause an outage.
-func (s *session) lacksCompanion(companion Ref, err error) bool {
-	if checkName(companion.Name) == nil && !errors.Is(err, ErrForbidden) {
-		return false
-	}
-	s.warnOnce("cannot apply the program's settings; change the stored settings with Resize or SetLimit", "err", err)
-	return true
-}
-
 // tryStricter implements TryAcquire. The result has no hold if the permits are not available.
 func (s *Semaphore) tryStricter(n int64) permits {
 	from := callOrigin()
@@ -56,12 +47,10 @@ func (s *Semaphore) tryStricter(n int64) permits {
 			return p
 		}
 		if s.limit < m.Limit && p.companion == nil {
-			ref, cfg := Ref{Kind: KindSemaphore, Name: fmt.Sprintf("%s@limit=%d", s.name, s.limit)}, s.cfg
+			cfg := s.cfg
 			cfg.idleTimeout = companionIdleTimeout
-			if h, err := try(ref.Name, s.limit, cfg); !s.session.lacksCompanion(ref, err) {
-				if p.companion = s.session.tryResult(h, err); p.companion == nil {
-					return p
-				}
+			if p.companion = s.session.tryResult(try(core.SemaphoreCompanion(s.name, s.limit), s.limit, cfg)); p.companion == nil {
+				return p
 			}
 		}
 		h, err = try(s.name, m.Limit, s.cfg)
@@ -77,7 +66,7 @@ func (s *Semaphore) tryStricter(n int64) permits {
 }
 
 func (l *Limiter) companion() *Limiter {
-	name := fmt.Sprintf("%s@rate=%v,burst=%d", l.name, l.bucket.GetRate(), l.bucket.GetBurst())
+	name := core.LimiterCompanion(l.name, l.bucket.GetRate(), l.bucket.GetBurst())
 	return &Limiter{session: l.session, name: name, bucket: l.bucket, cfg: l.cfg}
 }
 
@@ -92,11 +81,10 @@ func (l *Limiter) takeStricter(n int, take func(*Limiter) error) error {
 		}
 		l.session.warnOfMismatch(l.ref(), fmt.Sprintf("rate %v, burst %d", l.bucket.GetRate(), l.bucket.GetBurst()), m)
 		companion := l.companion()
-		denied := take(companion)
-		if denied != nil && !l.session.lacksCompanion(companion.ref(), denied) {
-			return denied
+		if err := take(companion); err != nil {
+			return err
 		}
-		if err = take(&Limiter{session: l.session, name: l.name, cfg: l.cfg}); err != nil && denied == nil {
+		if err = take(&Limiter{session: l.session, name: l.name, cfg: l.cfg}); err != nil {
 			companion.refund(&coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_ADJUST, Tokens: -int64(n)})
 		}
 		if !errors.Is(err, ErrNotFound) { // start over if the limiter was just removed
@@ -117,9 +105,6 @@ func (l *Limiter) readStricter(ctx context.Context) (*Description, error) {
 		return d, nil
 	}
 	own, err := l.companion().read(ctx)
-	if l.session.lacksCompanion(l.companion().ref(), err) {
-		return d, nil
-	}
 	d.Rate, d.Burst, d.Tokens = min(d.Rate, own.Rate), min(d.Burst, own.Burst), min(d.Tokens, own.Tokens)
 	return d, err
 }

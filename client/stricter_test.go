@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/testenv"
@@ -122,45 +121,16 @@ func TestLoweredSemaphoreLimitInARollingRelease(t *testing.T) {
 	})
 }
 
-func TestStoredSettingsApplyIfTheNameIsTooLongForACompanion(t *testing.T) {
+func TestStricterSettingsApplyToTheLongestNames(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
-		var log logBook
-		c, name := cluster.Dial(log.option()), strings.Repeat("n", 256)
-		c.Limiter(name, 1, 3).Allow()
-		c.Semaphore(name, 3).TryAcquire(1)
-		l := c.Limiter(name, 1, 1)
-		wantEqual(t, "tokens", fmt.Sprint(l.Burst(), l.Allow(), l.Reserve().Delay(), l.Allow()), "3 true 0s false")
-		wantEqual(t, "permits", exhaust(c.Semaphore(name, 1)), 2)
-		wantEqual(t, "there is a warning", log.Count("cannot apply the program's settings") > 0, true)
-	})
-}
-
-func TestStoredLimitAppliesIfTheCompanionIsForbidden(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := &scripted{stream: func(_ *coordv1.Attach, s coordv1.SessionService_AttachServer) error {
-			for {
-				request, err := s.Recv()
-				if err != nil {
-					return err
-				}
-				outcomes := new(coordv1.Outcomes)
-				for _, op := range request.GetOps().GetOps() {
-					out := &coordv1.Outcome{Seq: op.GetSeq(), Code: coordv1.Code_CODE_DONE}
-					for _, arm := range op.GetWait().GetArms() {
-						switch out.Code = coordv1.Code_CODE_GRANTED; {
-						case arm.GetName() != "s":
-							out.Code = coordv1.Code_CODE_FORBIDDEN
-						case arm.GetLimit() != 10:
-							out.Code, out.Value = coordv1.Code_CODE_MISMATCH, 10
-						}
-					}
-					outcomes.Outcomes = append(outcomes.Outcomes, out)
-				}
-				if err := s.Send(&coordv1.AttachResponse{Frame: &coordv1.AttachResponse_Outcomes{Outcomes: outcomes}}); err != nil {
-					return err
-				}
-			}
-		}}
-		wantEqual(t, "TryAcquire", n.dial(t).Semaphore("s", 2).TryAcquire(1), true)
+		c := cluster.Dial()
+		for _, end := range []string{"aa", "ab"} { // the names must not share a companion
+			name := strings.Repeat("é", 127) + end
+			c.Limiter(name, 1, 3).Allow()
+			c.Semaphore(name, 3).TryAcquire(1)
+			l := c.Limiter(name, 1, 1)
+			wantEqual(t, "tokens", fmt.Sprint(l.Burst(), l.Allow(), l.Allow(), l.Reserve().Delay()), "1 true false 1s")
+			wantEqual(t, "permits", exhaust(c.Semaphore(name, 1)), 1)
+		}
 	})
 }

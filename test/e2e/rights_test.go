@@ -95,6 +95,30 @@ func TestConflictWithoutReadPermission(t *testing.T) {
 	testenv.Must(t, hold.Unlock(ctx))
 }
 
+// A program whose credentials name its objects exactly can still apply a lower rate or limit than the stored one.
+func TestStricterSettingsWithExactPermissions(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	c := startWithRights(ctx, t, map[string]string{"deployer": `{"kind":"*","name":"deploy","verbs":["acquire"]}`})
+	cl, err := client.Dial(ctx, c.Target(), client.WithCredentialsFile(c.tokenFile("deployer")), client.WithTTL(time.Hour))
+	testenv.Must(t, err)
+	defer cl.Close()
+	const rate = 0.001
+	testenv.Must(t, cl.Semaphore("deploy", 10).Acquire(ctx, 1))
+	testenv.Must(t, cl.Limiter("deploy", rate, 10).Wait(ctx))
+
+	limiter, semaphore := cl.Limiter("deploy", rate, 1), cl.Semaphore("deploy", 1)
+	if first, second := limiter.Reserve().Delay(), limiter.Reserve().Delay(); first != 0 || second < time.Minute {
+		t.Errorf("with a burst of 1, two reservations wait for %v and %v", first, second)
+	}
+	for !semaphore.TryAcquire(1) { // a slow cluster also causes false
+		testenv.Must(t, ctx.Err())
+	}
+	if semaphore.TryAcquire(1) {
+		t.Error("with a limit of 1, the program got a second permit")
+	}
+}
+
 // TransferTo skips its check of the candidate if the leader may not read the election.
 func TestTransferWithoutReadPermission(t *testing.T) {
 	t.Parallel()

@@ -4,9 +4,13 @@ import (
 	"bytes"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/core"
 )
 
 const allowAll = `{"kind":"*","name":"*","verbs":["admin"]}`
@@ -57,6 +61,39 @@ func TestDenyRulesDenyWhatWasMeant(t *testing.T) {
 	}
 	if d := explain(t, newRights(t, allowAll+","+denyRule("cluster", "prod")), "p", "admin cluster"); d.Allowed {
 		t.Errorf("a cluster with a name: %+v", d)
+	}
+}
+
+func TestCompanionHasThePermissionsOfItsOriginal(t *testing.T) {
+	rule := func(name, verb string) string { return fmt.Sprintf(`{"kind":"*","name":%q,"verbs":[%q]}`, name, verb) }
+	long := strings.Repeat("n", core.MaxName-1)
+	semaphore := func(name string) string { return "semaphore/" + core.SemaphoreCompanion(name, 2) }
+	limiter := func(rate float64) string { return "limiter/" + core.LimiterCompanion("a@b", rate, math.MaxInt64) }
+	for _, c := range []struct {
+		rules           string
+		allowed, denied []string
+	}{
+		{
+			rule("a@b", "read"),
+			[]string{"semaphore/a@b@limit=2", "limiter/a@b@rate=0.5,burst=3", limiter(1.0 / 3e9), limiter(math.MaxFloat64), limiter(math.Inf(1))},
+			[]string{
+				"lock/a@b@limit=2", "limiter/a@b@limit=2", "semaphore/a@limit=2", "semaphore/a@b@limit=", "semaphore/a@b@limit=2/x",
+				"semaphore/a@b@limit=2@limit=2", "limiter/a@b@rate=1", "semaphore/a@b@*",
+			},
+		},
+		{rule("gpus", "acquire"), nil, []string{semaphore("gpus")}},
+		{rule(long+"a", "read"), []string{semaphore(long + "a")}, []string{semaphore(long + "b")}},
+		{allowAll + "," + rule("gpus", "acquire"), []string{semaphore("cpus")}, []string{semaphore("gpus")}},
+		{allowAll + "," + denyRule("*", long+"a"), []string{semaphore(long + "b")}, []string{semaphore(long + "a")}},
+		{rule("gpus", "read") + "," + denyRule("*", "*=2"), []string{"semaphore/gpus@limit=3"}, []string{semaphore("gpus")}},
+		{rule("gpus@*", "read") + "," + rule("cpus@limit=2", "read"), []string{semaphore("gpus"), semaphore("cpus")}, nil},
+	} {
+		r := newRights(t, c.rules)
+		for _, resource := range slices.Concat(c.allowed, c.denied) {
+			if d := explain(t, r, "p", "read "+resource); d.Allowed != slices.Contains(c.allowed, resource) {
+				t.Errorf("rules %s, resource %s: %+v", c.rules, resource, d)
+			}
+		}
 	}
 }
 

@@ -145,6 +145,7 @@ func (r *rule) String() string {
 type ruleSet struct {
 	list   []rule
 	byKind [AnyKind + 1]kindRules
+	stems  map[string]string // the names in the rules that core.Stem shortens, by their stems
 }
 
 // kindRules holds the rules for one kind. A decision takes one lookup for the name and one per distinct prefix
@@ -162,9 +163,12 @@ type permission struct {
 }
 
 func newRuleSet(list []rule) *ruleSet {
-	out := &ruleSet{list: list}
+	out := &ruleSet{list: list, stems: make(map[string]string)}
 	for i := range list {
 		r := &list[i]
+		if stem := core.Stem(r.name); stem != r.name && !r.prefix {
+			out.stems[stem] = r.name
+		}
 		k := &out.byKind[r.kind]
 		if r.pattern != nil {
 			k.patterns = append(k.patterns, r)
@@ -376,5 +380,10 @@ func (r *ruleSet) decide(v Verb, on Resource) (allowed bool, by *rule) {
 	if on.Prefix || on.Kind == AnyKind {
 		return r.decidePrefix(v, on.Kind, on.Name)
 	}
-	return r.decideName(v, on.Kind, on.Name)
+	allowed, by = r.decideName(v, on.Kind, on.Name)
+	stem, isCompanion := core.CompanionStem(core.Object{Kind: core.Kind(on.Kind), Name: on.Name})
+	if isCompanion && (by == nil || !by.deny && len(by.name) <= len(stem)) { // invariant 9
+		return r.decideName(v, on.Kind, cmp.Or(r.stems[stem], stem))
+	}
+	return allowed, by
 }
