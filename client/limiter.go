@@ -65,9 +65,9 @@ type Limiter struct {
 // Limiter returns a handle to the named limiter, with rate r and burst size b.
 //
 // The first request for tokens stores r and b in the cluster. After that, calls on a handle with
-// different settings fail with [ErrMismatch]. Methods that cannot return an error apply the lower
-// rate and the lower burst size instead. After [Limiter.SetLimit] or [Limiter.SetBurst], the stored
-// settings apply to all handles.
+// different settings fail with [ErrMismatch]. Allow and Reserve cannot return an error, so they obey
+// both the handle's settings and the stored ones. After [Limiter.SetLimit] or [Limiter.SetBurst], the
+// stored settings apply to all handles.
 //
 // If a limiter's bucket stays full for a minute, the cluster removes the limiter. This does not apply
 // to limiters configured with SetLimit or SetBurst.
@@ -207,7 +207,7 @@ func (l *Limiter) set(ctx context.Context, action string, body *coordv1.LimiterO
 	return err
 }
 
-// Limit reads from the cluster the rate that applies to Allow and Reserve.
+// Limit reads the stored rate from the cluster.
 //
 // Limit, Burst and Tokens also work before the limiter exists in the cluster. In that case, they use
 // the settings passed to [Client.Limiter] and assume a full bucket. If no settings were passed, they
@@ -222,24 +222,21 @@ func (l *Limiter) Burst() int { return l.describe().Burst }
 // reservations and pending requests are subtracted from it.
 func (l *Limiter) Tokens() float64 { return l.describe().Tokens }
 
-func (l *Limiter) describe() (d *Description) {
+func (l *Limiter) describe() *Description {
+	d := &coordv1.Description{Bucket: l.bucket, Tokens: float64(l.bucket.GetBurst())}
 	if l.session == nil {
-		return &Description{}
+		return descriptionFrom(d)
 	}
-	l.session.mustCall(l.ref(), func(ctx context.Context) (err error) {
-		d, err = l.readStricter(ctx)
-		return err
+	l.session.mustCall(l.ref(), func(ctx context.Context) error {
+		stored, err := l.session.describe(ctx, "read "+l.ref().String(), KindLimiter, l.name)
+		if err == nil {
+			d = stored
+		} else if !errors.Is(err, ErrNotFound) {
+			return err
+		}
+		return nil
 	})
-	return d
-}
-
-// read returns the stored state, or a full bucket with l's settings if there is none.
-func (l *Limiter) read(ctx context.Context) (*Description, error) {
-	d, err := l.session.describe(ctx, "read "+l.ref().String(), KindLimiter, l.name)
-	if errors.Is(err, ErrNotFound) {
-		d, err = &coordv1.Description{Bucket: l.bucket, Tokens: float64(l.bucket.GetBurst())}, nil
-	}
-	return descriptionFrom(d), err
+	return descriptionFrom(d)
 }
 
 func (l *Limiter) ref() Ref { return Ref{Kind: KindLimiter, Name: l.name} }

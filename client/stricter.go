@@ -65,11 +65,6 @@ func (s *Semaphore) tryStricter(n int64) permits {
 	return p
 }
 
-func (l *Limiter) companion() *Limiter {
-	name := core.LimiterCompanion(l.name, l.bucket.GetRate(), l.bucket.GetBurst())
-	return &Limiter{session: l.session, name: name, bucket: l.bucket, cfg: l.cfg}
-}
-
 // takeStricter calls take, which takes n tokens, for l. After a mismatch, it calls take for the companion and then for
 // the stored limiter.
 func (l *Limiter) takeStricter(n int, take func(*Limiter) error) error {
@@ -80,7 +75,8 @@ func (l *Limiter) takeStricter(n int, take func(*Limiter) error) error {
 			return err
 		}
 		l.session.warnOfMismatch(l.ref(), fmt.Sprintf("rate %v, burst %d", l.bucket.GetRate(), l.bucket.GetBurst()), m)
-		companion := l.companion()
+		name := core.LimiterCompanion(l.name, l.bucket.GetRate(), l.bucket.GetBurst())
+		companion := &Limiter{session: l.session, name: name, bucket: l.bucket, cfg: l.cfg}
 		if err := take(companion); err != nil {
 			return err
 		}
@@ -91,20 +87,4 @@ func (l *Limiter) takeStricter(n int, take func(*Limiter) error) error {
 			return err
 		}
 	}
-}
-
-// readStricter returns the rate, burst and tokens that apply to takeStricter.
-func (l *Limiter) readStricter(ctx context.Context) (*Description, error) {
-	d, err := l.read(ctx)
-	if err != nil || l.bucket == nil || d.Rate == Limit(l.bucket.GetRate()) && int64(d.Burst) == l.bucket.GetBurst() {
-		return d, err
-	}
-	// A description does not show whether SetLimit has been called, but taking no tokens does.
-	_, err = l.change(ctx, "read "+l.ref().String(), &coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_ADJUST})
-	if !errors.Is(err, ErrMismatch) {
-		return d, nil
-	}
-	own, err := l.companion().read(ctx)
-	d.Rate, d.Burst, d.Tokens = min(d.Rate, own.Rate), min(d.Burst, own.Burst), min(d.Tokens, own.Tokens)
-	return d, err
 }

@@ -44,6 +44,7 @@ func TestAllowAppliesTheStricterSettings(t *testing.T) {
 	}{
 		"a lower rate":           {settings{100, 10}, settings{10, 10}, 19},
 		"a limit for no limit":   {settings{client.Inf, 1}, settings{10, 10}, 19},
+		"no limit for a limit":   {settings{10, 10}, settings{client.Inf, 0}, 19},
 		"a lower burst":          {settings{1, 50}, settings{1, 5}, 5},
 		"a higher rate":          {settings{10, 10}, settings{100, 10}, 19},
 		"a slightly higher rate": {settings{8, 1}, settings{10, 1}, 8},
@@ -53,7 +54,7 @@ func TestAllowAppliesTheStricterSettings(t *testing.T) {
 				cluster.Dial().Limiter("l", tt.stored.rate, tt.stored.burst).Allow()
 				time.Sleep(time.Second)
 				a, b := cluster.Dial().Limiter("l", tt.own.rate, tt.own.burst), cluster.Dial().Limiter("l", tt.own.rate, tt.own.burst)
-				wantEqual(t, "Limit", a.Limit(), min(tt.stored.rate, tt.own.rate))
+				wantEqual(t, "the reported settings", settings{a.Limit(), a.Burst()}, tt.stored)
 				wantEqual(t, "calls of both replicas", allowed(a, b), tt.want)
 			})
 		})
@@ -65,7 +66,6 @@ func TestLoweredRateInARollingRelease(t *testing.T) {
 		c := cluster.Dial()
 		old, lower, lowest := c.Limiter("l", 50, 10), c.Limiter("l", 10, 2), c.Limiter("l", 1, 1)
 		testenv.Must(t, old.Wait(t.Context()))
-		wantEqual(t, "settings", fmt.Sprint(lower.Limit(), lower.Burst(), lower.Tokens()), "10 2 2")
 		wantEqual(t, "both releases together", allowed(lower, old), 58)
 		testenv.Must(t, old.Wait(t.Context()))
 		wantEqual(t, "a second reduction", allowed(lowest), 1)
@@ -129,7 +129,7 @@ func TestStricterSettingsApplyToTheLongestNames(t *testing.T) {
 			c.Limiter(name, 1, 3).Allow()
 			c.Semaphore(name, 3).TryAcquire(1)
 			l := c.Limiter(name, 1, 1)
-			wantEqual(t, "tokens", fmt.Sprint(l.Burst(), l.Allow(), l.Allow(), l.Reserve().Delay()), "1 true false 1s")
+			wantEqual(t, "tokens", fmt.Sprint(l.Allow(), l.Allow(), l.Reserve().Delay()), "true false 1s")
 			wantEqual(t, "permits", exhaust(c.Semaphore(name, 1)), 1)
 		}
 	})
