@@ -54,7 +54,7 @@ func (c *typeCheck) visit(p jsonPlace) error {
 	c.seen[p] = true
 	switch kind := p.t.Kind(); {
 	case p.key && (kind == reflect.Interface || kind == reflect.Pointer):
-		return fmt.Errorf("JSON cannot restore a map key of type %v; use strings or integers as keys", p.t)
+		return keyTypeError(p.t)
 	case kind == reflect.Interface:
 		c.hasInterface = true
 		return nil
@@ -79,16 +79,26 @@ func (c *typeCheck) visit(p jsonPlace) error {
 
 // visitContents visits the parts of a type that has no marshaler.
 func (c *typeCheck) visitContents(p jsonPlace) error {
-	switch p.t.Kind() {
+	kind := p.t.Kind()
+	if p.key && (kind == reflect.Bool || kind == reflect.Array || kind == reflect.Struct) {
+		return keyTypeError(p.t)
+	}
+	switch kind {
+	case reflect.Func, reflect.Chan, reflect.UnsafePointer, reflect.Complex64, reflect.Complex128:
+		return fmt.Errorf(`JSON cannot represent a %v; replace it with plain data, or tag its field json:"-" if it may be lost`, p.t)
 	case reflect.Struct:
 		return c.visitFields(p, map[any]bool{p.t: true})
 	case reflect.Slice, reflect.Array:
-		return c.visit(jsonPlace{t: p.t.Elem(), addressable: p.addressable || p.t.Kind() == reflect.Slice, untyped: p.untyped})
+		return c.visit(jsonPlace{t: p.t.Elem(), addressable: p.addressable || kind == reflect.Slice, untyped: p.untyped})
 	case reflect.Map:
 		return cmp.Or(c.visit(jsonPlace{t: p.t.Key(), untyped: p.untyped, key: true}), c.visit(jsonPlace{t: p.t.Elem(), untyped: p.untyped}))
 	default:
 		return nil
 	}
+}
+
+func keyTypeError(t reflect.Type) error {
+	return fmt.Errorf("JSON cannot restore a map key of type %v; use strings or integers as keys", t)
 }
 
 // visitInherited visits a struct that gets a marshaler or an unmarshaler from an embedded field. That method knows

@@ -242,13 +242,20 @@ func TestLossyValuesAreRefusedWithAdvice(t *testing.T) {
 		"unmarshaler panics":    refusedValue(panicky{1}, "not implemented"),
 		"mismatched methods":    refusedValue(shortDate{someTime}, "implement a marshaler that matches the unmarshaler"),
 		"big.Int in a map":      refusedValue(map[string]big.Int{}, "use a *big.Int", intactValue(map[string]*big.Int{"a": big.NewInt(1)})),
-		"keys in an interface":  refusedValue(map[any]int{1: 1}, "use strings or integers as keys", intactValue(map[int]int{1: 1})),
-		"colliding keys":        refusedValue(map[time.Time]int{someTime: 1, someTime.In(time.FixedZone("X", 0)): 2}, "duplicate"),
-		"Latin-1":               refusedValue("caf\xe9", "send a []byte", intactValue([]byte("caf\xe9"))),
-		"Latin-1 key":           refusedValue[any](map[string]int{"caf\xe9": 1}, "send a []byte"),
-		"cycle":                 refusedValue(cyclic, "cycle"),
-		"NaN":                   refusedValue(math.NaN(), "NaN"),
-		"channel":               refusedValue(make(chan int), "unsupported type"),
+		"struct keys":           refusedValue(map[struct{ X, Y int }]int{}, "use strings or integers as keys", intactValue(map[string]int{"1,2": 3})),
+		"array keys":            refusedValue(map[[2]byte]int{{1, 2}: 3}, "use strings or integers as keys", intactValue(map[uuid]int{{2}: 3})),
+		"bool keys":             refusedValue(map[bool]int{true: 1}, "use strings or integers as keys", intactValue(map[float64]int{1.5: 1})),
+		"complex number":        refusedValue(1i, "replace it with plain data", intactValue([2]float64{0, 1})),
+		"function": refusedValue(struct{ Cancel func() }{}, `tag its field json:"-"`, intactValue(struct {
+			Cancel func() `json:"-"`
+		}{})),
+		"keys in an interface": refusedValue(map[any]int{1: 1}, "use strings or integers as keys", intactValue(map[int]int{1: 1})),
+		"colliding keys":       refusedValue(map[time.Time]int{someTime: 1, someTime.In(time.FixedZone("X", 0)): 2}, "duplicate"),
+		"Latin-1":              refusedValue("caf\xe9", "send a []byte", intactValue([]byte("caf\xe9"))),
+		"Latin-1 key":          refusedValue[any](map[string]int{"caf\xe9": 1}, "send a []byte"),
+		"cycle":                refusedValue(cyclic, "cycle"),
+		"NaN":                  refusedValue(math.NaN(), "NaN"),
+		"channel":              refusedValue(make(chan int), "replace it with plain data"),
 	})
 }
 

@@ -19,6 +19,8 @@ import (
 //
 //   - A struct with an unexported field, or with two fields that have the same JSON name. Locks and
 //     fields tagged json:"-" do not count, and arrive as zero values.
+//   - A function, a channel or a complex number, and a map whose keys are not strings or numbers and
+//     have no text marshaler.
 //   - A type with a marshaler but no unmarshaler. A type that has both is trusted.
 //   - A struct that inherits a marshaler or an unmarshaler from an embedded field, such as a
 //     [time.Time], and has other fields.

@@ -214,9 +214,10 @@ func TestOnceRefusesATypeBeforeRunningItsFunction(t *testing.T) {
 			"value":   panicOf(func() { client.OnceValue(c, "value", f)() }),
 			"first":   panicOf(func() { _, _ = client.OnceValues(c, "first", func() (payment, error) { return f(), nil })() }),
 			"second":  panicOf(func() { client.OnceValues(c, "second", func() (int, payment) { return 1, f() })() }),
+			"cleanup": panicOf(func() { client.OnceValues(c, "cleanup", func() (int, func()) { f(); return 1, nil })() }),
 			"context": errOf(client.OnceValueContext(c, "context", withContext)(t.Context())),
 		} {
-			if err, _ := got.(error); !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "unexported field cents") {
+			if err, _ := got.(error); !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "if it may be lost") {
 				t.Errorf("%s: got %v, want ErrInvalid with advice", name, got)
 			}
 			wantEqual(t, name+": the fixed program's value", client.OnceValue(c, name, func() int { return 1999 })(), 1999)

@@ -175,8 +175,8 @@ func immutable(t reflect.Type) bool {
 	return true
 }
 
-// checkResultType returns an error if every value of type T would be refused. A Once calls it before its function,
-// which could not run again after the program is fixed.
+// checkResultType returns an error if JSON refuses the type T. Call it before running a Once's function, because a
+// refusal after the function has succeeded leaves the Once done without a value.
 func checkResultType[T any]() error {
 	if err := (jsonPlace{t: reflect.TypeFor[*T]()}).verdict().err; err != nil {
 		return fmt.Errorf("%w: encode as json: %w", ErrInvalid, err)
