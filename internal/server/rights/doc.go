@@ -33,7 +33,7 @@
 //  8. A JWT is accepted only if its claims match the workloads of exactly one principal (mapping.go). Each
 //     mapping must be restricted to an owner or a project (owner.go).
 //  9. A companion, such as the semaphore gpus@limit=2, has the permissions of its original, gpus. A rule
-//     that denies the companion, or that names it or a part of its suffix, takes precedence.
+//     takes precedence if it denies the companion, or if its name includes the "@", as gpus@* does.
 //
 // There is no background goroutine. Instead, [Rights] checks whether the file has changed when it
 // handles a call. It checks at most once per second.
