@@ -49,6 +49,20 @@ func (e *Engine) failWithEtcd(ctx context.Context) {
 	}
 }
 
+// replaying reports whether the embedded member may still be applying its old entries after the node has started. This
+// lasts until the node's first lease request, which etcd applies after those entries, has succeeded or run out of retries.
+//
+// Timeouts are normal during the replay, and linearizable reads must wait until it ends. etcd resends a pending read
+// for each term that it replays, and the surplus responses block its Raft loop for a second or more.
+func (e *Engine) replaying() bool {
+	select {
+	case <-e.replayed:
+		return false
+	default:
+		return e.replayed != nil
+	}
+}
+
 // leadsEtcd calls Embedded.Leads. With an external etcd, it returns false and a nil channel.
 func (e *Engine) leadsEtcd() (leads bool, changed <-chan struct{}) {
 	if e.cfg.Embedded == nil {

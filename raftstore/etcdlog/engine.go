@@ -42,6 +42,7 @@ type Engine struct {
 
 	measurement atomic.Pointer[measurement] // the latest measurement; never nil
 	tracker     spaceTracker
+	replayed    chan struct{} // see replaying; nil with an external etcd
 
 	jobs      chan job // read by the run goroutine while this node is the leader
 	freshness *freshness
@@ -87,12 +88,13 @@ func Open(cfg Config) (*Engine, error) {
 	e.members.Store(new([]raftstore.Member))
 	e.measurement.Store(&measurement{space: space{quota: cfg.Quota}})
 	var running sync.WaitGroup
+	if cfg.Embedded != nil {
+		e.replayed = make(chan struct{})
+		running.Go(func() { e.failWithEtcd(ctx) })
+	}
 	running.Go(func() { e.run(ctx) })
 	running.Go(func() { e.updateStats(ctx) })
 	running.Go(func() { e.watchForPauses(ctx) })
-	if cfg.Embedded != nil {
-		running.Go(func() { e.failWithEtcd(ctx) })
-	}
 	go func() {
 		defer close(e.done)
 		running.Wait()
@@ -167,10 +169,11 @@ func (e *Engine) run(ctx context.Context) {
 	}
 }
 
-// reportTrouble stores an etcd error for Trouble, and logs it unless it is the same as the last one.
+// reportTrouble stores an etcd error for Trouble. It logs the error, unless it is the same as the last one or the
+// embedded member is still replaying its log.
 func (e *Engine) reportTrouble(err error) {
 	why := err.Error()
-	if before := e.trouble.Swap(&why); before == nil || *before != why {
+	if before := e.trouble.Swap(&why); (before == nil || *before != why) && !e.replaying() {
 		e.cfg.Logger.Warn("etcd request failed; retrying", "err", err)
 	}
 }

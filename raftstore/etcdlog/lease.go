@@ -30,6 +30,9 @@ func (e *Engine) runWithLease(ctx context.Context) error {
 		lease, err = e.cfg.Client.Grant(ctx, int64(e.cfg.TTL/time.Second))
 		return err
 	})
+	if e.replaying() {
+		close(e.replayed)
+	}
 	if err != nil {
 		return fmt.Errorf("request lease: %w", err)
 	}

@@ -48,6 +48,12 @@ func (e *Engine) Stats() raftstore.Stats {
 
 // updateStats takes measurements until ctx is cancelled.
 func (e *Engine) updateStats(ctx context.Context) {
+	if e.replaying() {
+		select {
+		case <-e.replayed:
+		case <-ctx.Done():
+		}
+	}
 	var history historyMonitor
 	for delay := time.Duration(0); ctx.Err() == nil; delay = sizeDelay {
 		if e.cfg.Disk != nil {
