@@ -94,10 +94,12 @@ func TestSweepFindsSkippedSnapshot(t *testing.T) {
 		if !strings.HasSuffix(p.path, "meta.json") {
 			continue
 		}
-		if _, err := s.try(p, true); errors.Is(err, hraft.ErrDamaged) {
+		_, err := s.try(p, true)
+		if errors.Is(err, hraft.ErrDamaged) {
 			t.Log(err)
 			return
 		}
+		testenv.Must(t, err)
 	}
 	t.Error("the sweep found nothing")
 }
@@ -257,8 +259,34 @@ func (s *sweep) start(inject, await func()) error {
 	}
 	inject()
 	s.startNodes()
+	for _, n := range s.nodes[:s.faulty] {
+		if err := s.awaitStartup(n); err != nil {
+			return err
+		}
+	}
 	await()
 	return nil
+}
+
+// stillStarting matches the errors of Node.Ready before the node listens, and before it has opened its data.
+var stillStarting = regexp.MustCompile(`^ask |cluster: starting|engine: not started`)
+
+// awaitStartup waits until a node has opened its data, has found it damaged, or has exited. If the node were killed
+// earlier, the sweep would not see what it makes of a fault.
+func (s *sweep) awaitStartup(n *daemons.Node) error {
+	for deadline := time.After(timeout); ; {
+		err := n.Ready(s.ctx)
+		if err == nil || !stillStarting.MatchString(err.Error()) {
+			return nil
+		}
+		select {
+		case <-n.Done():
+			return nil
+		case <-deadline:
+			return fmt.Errorf("the startup hangs: %w", err)
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
 }
 
 func (s *sweep) work(inject, await func()) error {
