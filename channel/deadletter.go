@@ -49,19 +49,23 @@ func (t *Table) putWithBacklog(obj core.Object, c channel) {
 }
 
 // setAside makes a delivered element a dead letter.
-func (t *Table) setAside(obj core.Object, c channel, d delivery, reason string) {
-	e := element{value: d.value, owner: d.owner, since: t.wallTime, dead: &core.DeadLetter{Channel: obj.Name, Attempts: d.attempts, Reason: reason}}
+func (t *Table) setAside(obj core.Object, c channel, d delivery, how Attempt) {
+	letter := core.DeadLetter{Channel: obj.Name, Attempts: d.attempts}
+	if !how.OmitReason {
+		letter.Reason = how.Reason
+	}
+	e := element{value: d.value, owner: d.owner, since: t.wallTime, dead: t.letters.share(letter)}
 	t.count(&c, d.element, -1)
 	t.count(&c, e, 1)
 	c.lastSend++
 	c.aside++
-	t.withheld.Put(withheldKey{c.number, core.Never, c.lastSend}, withheldElement{d.priority, e})
+	t.withheld.Put(withheldKey{c.number, core.Never, c.lastSend}, withheldElement{rank{priority: d.priority}, e})
 	t.putWithBacklog(obj, c)
 }
 
 // takeAside removes and returns the channel's first set-aside dead letter. The caller must store the channel.
 func (t *Table) takeAside(c *channel) withheldElement {
-	w := t.takeWithheld(*c, core.Never)
+	_, w := t.takeWithheld(*c, core.Never)
 	c.aside--
 	t.count(c, w.element, -1)
 	return w
@@ -81,7 +85,7 @@ func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client
 	c, exists := t.channels.Get(obj)
 	if !exists {
 		t.lastNumber++
-		c = channel{number: t.lastNumber, capacity: MaxCapacity, codec: codec, owner: owner}
+		c = channel{number: t.lastNumber, capacity: core.DefaultCapacity, codec: codec, owner: owner}
 		t.ledger.Add(owner, quota.Channels, 1)
 	}
 	if !c.mayStore() || c.codec != codec {
@@ -96,20 +100,22 @@ func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client
 // other channels. It moves as many as fit, and returns the channels that they came from. If the
 // dead-letter channel was deleted, it is recreated.
 //
-// MoveDeadLetters can be slow when the dead-letter channel has almost reached MaxBytes. The method
+// MoveDeadLetters can be slow when the dead-letter channel has almost reached its size limit. The method
 // then has to search every source channel for one whose first dead letter is small enough to fit.
 func (t *Table) MoveDeadLetters(to core.Object) (sources []core.Object) {
-	return t.moveDeadLetters(to, func(c channel) bool { return c.hasRoom("") })
+	return t.moveDeadLetters(to, 0)
 }
 
 // MoveDeadLettersQuickly is like MoveDeadLetters, but does not search for small elements to fill the
 // last of the space. Once the dead-letter channel has no room for a maximum-size element, the
 // remaining source channels are skipped. State machine versions 9 and later use this method.
 func (t *Table) MoveDeadLettersQuickly(to core.Object) (sources []core.Object) {
-	return t.moveDeadLetters(to, channel.hasRoomForAny)
+	return t.moveDeadLetters(to, MaxElement)
 }
 
-func (t *Table) moveDeadLetters(to core.Object, hasRoom func(channel) bool) (sources []core.Object) {
+// moveDeadLetters turns to the next source channel only if the dead-letter channel has room for an element of
+// the given length.
+func (t *Table) moveDeadLetters(to core.Object, length int) (sources []core.Object) {
 	first, _, ok := t.backlogs.First(backlog{deadLetter: to.Name, codec: anyCodec})
 	if !ok || first.deadLetter != to.Name {
 		return nil
@@ -118,13 +124,13 @@ func (t *Table) moveDeadLetters(to core.Object, hasRoom func(channel) bool) (sou
 	dead, _ := t.openDeadLetter(to, c.codec, c.owner)
 	// Unlike Scan, From allows the loop to modify the index.
 	for key := range t.backlogs.From(backlog{deadLetter: to.Name, codec: dead.codec}) {
-		if key.deadLetter != to.Name || key.codec != dead.codec || !dead.mayStore() || !hasRoom(dead) {
+		if key.deadLetter != to.Name || key.codec != dead.codec || !dead.mayStore() || !t.hasRoom(dead, length) {
 			break
 		}
 		c, _ = t.channels.Get(Named(key.source))
 		dead, _ = t.openDeadLetter(to, c.codec, c.owner)
 		aside := c.aside
-		for c.aside > 0 && dead.hasRoom(t.firstAside(c).value) {
+		for c.aside > 0 && t.hasRoom(dead, len(t.firstAside(c).value)) {
 			w := t.takeAside(&c)
 			t.add(&dead, w.priority, w.element)
 		}
@@ -135,6 +141,14 @@ func (t *Table) moveDeadLetters(to core.Object, hasRoom func(channel) bool) (sou
 		}
 	}
 	return sources
+}
+
+// Awaited returns the dead-letter channels for which elements are set aside.
+func (t *Table) Awaited() (channels []core.Object) {
+	for key, _, ok := t.backlogs.First(backlog{}); ok; key, _, ok = t.backlogs.First(backlog{deadLetter: key.deadLetter + "\x00"}) {
+		channels = append(channels, Named(key.deadLetter))
+	}
+	return channels
 }
 
 func (t *Table) firstAside(c channel) withheldElement {
@@ -203,7 +217,7 @@ func (t *Table) takeBack(obj core.Object, c, dead *channel, n int64) (moved int6
 // moveBack moves one dead letter from dead's buffer to c's buffer. It returns false if there is no room.
 func (t *Table) moveBack(at position, c, dead *channel) bool {
 	e, _ := t.buffered.Get(at)
-	if !c.hasRoom(e.value) {
+	if !t.hasRoom(*c, len(e.value)) {
 		return false
 	}
 	t.buffered.Delete(at)

@@ -56,38 +56,9 @@ func (t *Table) Release(id core.ID, a core.Arm, n int64) {
 	t.putBack(a.On, c, d)
 }
 
-// GiveBack ends a hold and returns the element to the buffer. If this was the element's first
-// delivery, the element regains its original position.
-//
-// If the element has been delivered more than once, it moves to the back of the buffer. This keeps a
-// failing element from blocking the others. The buffer is sorted by priority and then by send number,
-// so GiveBack assigns a new send number. If necessary, it also lowers the element's priority to match
-// the last element in the buffer.
-func (t *Table) GiveBack(id core.ID, obj core.Object) {
-	c, d := t.takeDelivery(id, obj)
-	t.requeue(obj, c, d)
-}
-
-// requeue returns an element to the buffer, as described for GiveBack.
-func (t *Table) requeue(obj core.Object, c channel, d delivery) {
-	if d.attempts > 1 {
-		t.moveToBack(&c, &d)
-	}
-	t.putBack(obj, c, d)
-}
-
-// moveToBack gives a delivery a position behind all buffered elements. The caller stores the delivery and
-// the channel.
-func (t *Table) moveToBack(c *channel, d *delivery) {
-	c.lastSend++
-	d.sendNumber = c.lastSend
-	if last, ok := t.buffered.Last(lastPosition(c.number)); ok && last.channel == c.number {
-		d.priority = min(d.priority, last.priority)
-	}
-}
-
+// putBack returns an element to its original position.
 func (t *Table) putBack(obj core.Object, c channel, d delivery) {
-	t.buffered.Put(position{c.number, d.priority, d.sendNumber}, d.element)
+	t.buffered.Put(position{c.number, d.rank, d.sendNumber}, d.element)
 	c.buffered++
 	t.channels.Put(obj, c)
 }
@@ -95,7 +66,15 @@ func (t *Table) putBack(obj core.Object, c channel, d delivery) {
 // Ack ends a hold and permanently removes its element.
 func (t *Table) Ack(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
+	t.recordProgress(&c)
 	t.putCounted(obj, c, d.element, -1)
+}
+
+// recordProgress records that a receiver has finished an element. The caller stores the channel.
+func (t *Table) recordProgress(c *channel) {
+	if t.tracksJobs {
+		c.finished = t.wallTime
+	}
 }
 
 // takeDelivery removes and returns the delivery that a call holds. The caller stores the channel.
@@ -106,17 +85,18 @@ func (t *Table) takeDelivery(id core.ID, obj core.Object) (channel, delivery) {
 		panic("channel: the call holds no element")
 	}
 	c.unacked--
+	t.keepID(&d.element, d.sendNumber)
 	t.countDelivery(id, -1)
 	return c, d
 }
 
-// HasDeliveries reports whether a client holds any unacknowledged element.
-func (t *Table) HasDeliveries(c quota.Client) bool {
-	_, ok := t.holders.Get(c)
-	return ok
+// Deliveries returns the number of unacknowledged elements that a client holds.
+func (t *Table) Deliveries(c quota.Client) int64 {
+	n, _ := t.holders.Get(c)
+	return n
 }
 
-// CountDeliveries rebuilds the index that HasDeliveries uses. Call it if sessions are assigned to their
+// CountDeliveries rebuilds the index that Deliveries uses. Call it if sessions are assigned to their
 // clients in the ledger only after Restore.
 func (t *Table) CountDeliveries() {
 	t.holders = cow.NewIndex[quota.Client, int64]()

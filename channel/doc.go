@@ -22,7 +22,7 @@
 // # Invariants
 //
 //   - Each element is in exactly one state: buffered, delayed, held by one call, or set aside as a
-//     dead letter. It counts against the capacity and MaxBytes until it leaves the channel
+//     dead letter. It counts against the capacity and the size limit until it leaves the channel
 //     permanently.
 //   - Buffered elements are delivered highest priority first. Elements with equal priority are ordered
 //     by their send number, a sequence number that the channel assigns.
@@ -34,11 +34,13 @@
 //
 // E7. Channels.
 //
-//   - A channel is created by the first request that specifies a capacity (0 to 65,536). That request
-//     sets the channel's capacity and codec, and later requests must specify the same values or omit
-//     them. If a request omits the capacity, it waits until the channel exists, and is then validated
-//     against the channel's settings.
-//   - A channel stores up to 64 MiB of elements. A sender blocks until its element fits.
+//   - A channel is created by the first request that specifies a capacity: 0 to 1,048,576, or to
+//     65,536 before state machine version 12. That request sets the channel's capacity and codec, and
+//     later requests must specify the same values or omit them. If a request omits the capacity, it
+//     waits until the channel exists, and is then validated against the channel's settings.
+//   - A channel also has a size limit of 64 MiB. From version 12, the leader raises it to a [Share] of
+//     what the nodes can store; see [Table.SizeLimit]. A sender blocks until its element fits. If the
+//     limit falls, the channel keeps its elements.
 //   - When a send completes, it has taken effect exactly once: the element has been either added to
 //     the buffer or delivered to a receiver.
 //   - If a receiver does not use acknowledgements, the element is removed from the channel
@@ -70,9 +72,10 @@
 //     used the element. In that case, no attempt is counted and the element regains its original
 //     position. Before state machine version 9, this exception applies only to channels with a retry
 //     policy.
-//   - From version 11, an attempt is not counted either if its reason says that the cluster is full,
-//     unless the failure is permanent. The element is delayed by the backoff, or goes to the back of
-//     the buffer.
+//   - An attempt is not counted either if the receiver reports that the job ran into a limit of the
+//     cluster, unless the failure is permanent. The element is delayed by the backoff, or goes to the
+//     back of the buffer. Version 11 has no such field, and searches the reason for the error of a
+//     full cluster. Earlier versions count the attempt.
 //   - If the channel's retry policy has a backoff, an element is delayed after each failed attempt.
 //     The delay doubles every time, up to the policy's maximum.
 //   - If an element fails permanently or runs out of attempts, it moves to the dead-letter channel in
@@ -84,9 +87,26 @@
 //     becomes available, senders that are blocked on the dead-letter channel take precedence over such
 //     elements. A dead-letter channel might be treated as full once it has fewer than MaxElement bytes
 //     free.
-//   - If the dead-letter channel does not exist, it is created with the maximum capacity. Like a
+//   - If the dead-letter channel does not exist, it is created with the default capacity. Like a
 //     resized channel, it accepts requests that specify any nonzero capacity.
 //   - Redrive moves dead letters back to their original channel as new elements. A dead letter that
 //     was only set aside can be requeued even if the original channel is full, because it already
 //     occupies space there.
+//
+// E15. Failing jobs, from version 12.
+//
+//   - An element is fresh until an attempt fails, even one that does not count. A worker that is
+//     backing off receives with [core.Arm.Fresh]. Such a receive gets the first fresh element, and is
+//     queued behind all other receivers. It gets nothing if the policy allows only one attempt.
+//   - If an element fails after such a receive, it moves behind the others of its priority.
+//   - A delivery is not counted as an attempt if its session had not been renewed for half of its
+//     TTL, and is then lost without another renewal. Clients renew every third of the TTL. When the
+//     first session of a dead host expires, its other sessions are therefore past that point, and the
+//     failure costs a job at most one attempt. A job that crashes its workers still runs out of
+//     attempts, because they are healthy when they receive it.
+//   - Each channel records its latest failure, and when a receiver last finished an element.
+//   - If the leader finds no room for a failure's reason, the dead letter does not store it. The channel
+//     still records at least its beginning.
+//   - An element keeps its ID while it stays in its channel, and an operator can remove it by that ID.
+//     A running element is removed when its attempt ends.
 package channel

@@ -96,7 +96,7 @@ type Letter struct {
 	Value string
 	Time  int64 // when it became a dead letter, in Unix milliseconds; 0 if unknown
 
-	priority int32
+	rank rank
 }
 
 // Letters yields a channel's dead letters in redrive order: first the ones in its dead-letter channel,
@@ -114,7 +114,7 @@ func (t *Table) Letters(obj core.Object) iter.Seq[Letter] {
 			}
 		}
 		for key, w := range t.withheld.Scan(withheldKey{channel: c.number, until: core.Never}) {
-			if key.channel != c.number || !yield(w.letter(position{key.channel, w.priority, key.sendNumber})) {
+			if key.channel != c.number || !yield(w.letter(position{key.channel, w.rank, key.sendNumber})) {
 				return
 			}
 		}
@@ -122,7 +122,7 @@ func (t *Table) Letters(obj core.Object) iter.Seq[Letter] {
 }
 
 func (e element) letter(at position) Letter {
-	return Letter{*e.dead, ElementID{at.channel, at.sendNumber}, e.value, e.since, at.priority}
+	return Letter{*e.dead, ElementID{at.channel, at.sendNumber}, e.value, e.since, at.rank}
 }
 
 // RedriveLetter moves a single dead letter back to its original channel, where it counts as a new
@@ -132,7 +132,7 @@ func (t *Table) RedriveLetter(obj core.Object, id ElementID) core.Code {
 	var at position
 	for l := range t.Letters(obj) {
 		if l.ID == id {
-			at = position{id.Channel, l.priority, id.Send}
+			at = position{id.Channel, l.rank, id.Send}
 			break
 		}
 	}
@@ -157,42 +157,4 @@ func (t *Table) RedriveLetter(obj core.Object, id ElementID) core.Code {
 	}
 	t.putWithBacklog(obj, c)
 	return core.Done
-}
-
-// A Queue describes a channel's backlog.
-type Queue struct {
-	Name        string
-	Capacity    int64
-	Elements    int64 // includes delayed and unacknowledged elements, but not dead letters
-	Bytes       int64 // total size of elements and dead letters; limited by MaxBytes
-	DeadLetters int64 // buffered or set aside
-	Oldest      int64 // when the oldest element became available, in Unix milliseconds; 0 if none or unknown
-}
-
-// Queues yields the backlog of each nonempty channel, scanning every buffer. The table must not be
-// modified during iteration.
-func (t *Table) Queues() iter.Seq[Queue] {
-	return func(yield func(Queue) bool) {
-		for obj, c := range t.channels.All() {
-			if c.numElements() > 0 && !yield(t.queue(obj, c)) {
-				return
-			}
-		}
-	}
-}
-
-func (t *Table) queue(obj core.Object, c channel) Queue {
-	q := Queue{Name: obj.Name, Capacity: c.capacity, Bytes: c.bytes, DeadLetters: c.aside}
-	for at, e := range t.buffered.Scan(firstPosition(c.number)) {
-		if at.channel != c.number {
-			break
-		}
-		if e.dead != nil {
-			q.DeadLetters++
-		} else if e.since != 0 && (q.Oldest == 0 || e.since < q.Oldest) {
-			q.Oldest = e.since
-		}
-	}
-	q.Elements = c.numElements() - q.DeadLetters
-	return q
 }

@@ -84,7 +84,7 @@ func TestCheckFindsDamage(t *testing.T) {
 		"number of bytes":              {func(s *snapshot) { s.bytes = 5 }, "but counts 1, 1 and 5"},
 		"more elements than capacity":  {func(s *snapshot) { s.capacity = 1 }, "J6: {channel c} of capacity 1 "},
 		"negative capacity":            {func(s *snapshot) { s.capacity = -1 }, "J6: {channel c} of capacity -1 "},
-		"too high capacity":            {func(s *snapshot) { s.capacity = channel.MaxCapacity + 1 }, "J6: {channel c} of capacity 65537 "},
+		"too high capacity":            {func(s *snapshot) { s.capacity = core.DefaultCapacity + 1 }, "J6: {channel c} of capacity 65537 "},
 		"elements of no channel":       {func(s *snapshot) { s.elementsOf = 6 }, "J6: element 9 is of channel number 6"},
 		"send number too high":         {func(s *snapshot) { s.lastSend = 8 }, "J6: element 9 of {channel c}: "},
 		"send number 0":                {func(s *snapshot) { s.heldSend = 0 }, "J6: element 0 of {channel c}: "},

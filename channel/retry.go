@@ -71,40 +71,6 @@ func validatePolicy(obj core.Object, p core.RetryPolicy) (core.Code, int64) {
 	return 0, 0
 }
 
-// Fail ends a hold after a failed attempt, and reports whether the element became a dead letter. If
-// the element has no attempts left or permanent is set, it becomes a dead letter and is set aside for
-// MoveDeadLetters. In all other cases, the element returns to the buffer after its backoff. The caller
-// may set permanent only if a dead-letter channel is configured.
-func (t *Table) Fail(id core.ID, obj core.Object, reason string, permanent bool) (dead bool) {
-	c, d := t.takeDelivery(id, obj)
-	switch p := c.policy; {
-	case permanent || p.MaxAttempts > 0 && d.attempts >= p.MaxAttempts:
-		t.setAside(obj, c, d, reason)
-		return true
-	case p.Backoff > 0:
-		t.delay(&c, d.priority, d.element, backoff(p, d.attempts))
-		t.channels.Put(obj, c)
-	default:
-		t.requeue(obj, c, d)
-	}
-	return false
-}
-
-// Postpone ends a hold after an attempt that failed for a reason unrelated to the element. The attempt is
-// not counted. The element returns after its backoff or, if there is no backoff, goes to the back of the
-// buffer, because other elements might succeed.
-func (t *Table) Postpone(id core.ID, obj core.Object) {
-	c, d := t.takeDelivery(id, obj)
-	d.attempts--
-	if c.policy.Backoff > 0 {
-		t.delay(&c, d.priority, d.element, backoff(c.policy, d.attempts+1))
-		t.channels.Put(obj, c)
-		return
-	}
-	t.moveToBack(&c, &d)
-	t.putBack(obj, c, d)
-}
-
 // backoff returns how long to delay an element after the given attempt has failed, in nanoseconds.
 func backoff(p core.RetryPolicy, attempt int64) int64 {
 	longest := p.MaxBackoff
@@ -128,10 +94,10 @@ func (t *Table) Undeliver(id core.ID, obj core.Object) {
 
 // delay hides an element from receivers for the given number of nanoseconds. The caller must store the
 // channel.
-func (t *Table) delay(c *channel, priority int32, e element, nanos int64) {
+func (t *Table) delay(c *channel, r rank, e element, nanos int64) {
 	c.lastSend++
 	c.delayed++
-	t.withheld.Put(withheldKey{c.number, t.now + core.Clock(nanos), c.lastSend}, withheldElement{priority, e})
+	t.withheld.Put(withheldKey{c.number, t.now + core.Clock(nanos), c.lastSend}, withheldElement{r, e})
 }
 
 // DueAt returns the time at which a channel's next delayed element becomes available, or Never if
@@ -148,20 +114,21 @@ func (t *Table) DueAt(obj core.Object) core.Clock {
 // EndDelay moves a channel's next delayed element into the buffer, as if it had just been sent.
 func (t *Table) EndDelay(obj core.Object) {
 	c, _ := t.channels.Get(obj)
-	w := t.takeWithheld(c, 0)
+	key, w := t.takeWithheld(c, 0)
 	c.delayed--
-	t.enqueue(&c, w.priority, w.element)
+	t.keepID(&w.element, key.sendNumber)
+	t.enqueue(&c, w.rank, w.element)
 	t.channels.Put(obj, c)
 }
 
 // takeWithheld removes and returns a channel's first withheld element whose due time is at or after the given time.
-func (t *Table) takeWithheld(c channel, until core.Clock) withheldElement {
+func (t *Table) takeWithheld(c channel, until core.Clock) (withheldKey, withheldElement) {
 	key, ok := t.withheld.First(withheldKey{channel: c.number, until: until})
 	if !ok || key.channel != c.number {
 		panic("channel: the channel withholds fewer elements than it counts")
 	}
 	w, _ := t.withheld.Delete(key)
-	return w
+	return key, w
 }
 
 // Rebase adjusts the due times of delayed elements when a backup is restored. It converts them from

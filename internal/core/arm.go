@@ -8,6 +8,10 @@ type Arm struct {
 	Shared bool // a read lock
 	Ack    bool // a receive whose element is held until the receiver acknowledges it
 
+	// Fresh is for the receive of a worker that is backing off. It skips the elements that have failed,
+	// and lets all other receivers go first (rule E15). It requires Ack, and must be the call's only arm.
+	Fresh bool
+
 	// Delegated allows the client to keep the hold while the program is not using it (rule F2). Only
 	// an exclusive lock can be delegated.
 	Delegated bool

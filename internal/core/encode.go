@@ -58,7 +58,8 @@ const (
 	flagDelegated
 	flagTimed // a rate and a delay follow
 	flagNotify
-	allFlags = flagShared | flagValue | flagSend | flagRecv | flagAck | flagCodec | flagDelegated | flagTimed | flagNotify
+	flagFresh
+	allFlags = flagShared | flagValue | flagSend | flagRecv | flagAck | flagCodec | flagDelegated | flagTimed | flagNotify | flagFresh
 )
 
 func (a Arm) flags() (f uint16) {
@@ -84,6 +85,9 @@ func (a Arm) flags() (f uint16) {
 	if a.Notify {
 		f |= flagNotify
 	}
+	if a.Fresh {
+		f |= flagFresh
+	}
 	if a.Delegated {
 		f |= flagDelegated
 	}
@@ -97,6 +101,7 @@ func decodeArm(d *wire.Decoder) Arm {
 	a := Arm{On: DecodeObject(d)}
 	f := d.Uint(allFlags)
 	a.Shared, a.Ack, a.Delegated, a.Notify = f&flagShared != 0, f&flagAck != 0, f&flagDelegated != 0, f&flagNotify != 0
+	a.Fresh = f&flagFresh != 0
 	switch f & (flagSend | flagRecv) {
 	case flagSend:
 		a.Side = SideSend

@@ -2,18 +2,15 @@ package core
 
 import "strings"
 
-// The error message of every rejection for lack of capacity contains one of these phrases. The state
-// machine searches for them in ReportsFullCluster, so changing one requires a new state machine version.
+// The error message of every rejection for lack of capacity contains one of these phrases.
 const (
 	ClusterIsFull = "the cluster is low on" // followed by the resource
 	EtcdIsFull    = "etcd is low on space"
 )
 
 // ReportsFullCluster reports whether the reason for a job's failure includes a rejection for lack of
-// capacity (rule E11).
-//
-// It matches on text because older clients send nothing else. Attributing every failure to the cluster
-// while it is full would avoid that, but invalid jobs would then stay in their channel and keep it full.
+// capacity. Only state machine version 11 decides by text (rule E11), and its stored logs depend on the
+// exact phrases.
 func ReportsFullCluster(reason string) bool {
 	return strings.Contains(reason, ClusterIsFull) || strings.Contains(reason, EtcdIsFull)
 }

@@ -25,7 +25,7 @@ const (
 
 	MaxPermits   = 1 << 40  // limit of a semaphore
 	MaxCandidate = 4 << 10  // bytes in the value of a candidate or leader
-	MaxCapacity  = 65_536   // elements in a channel's buffer
+	MaxCapacity  = 1 << 20  // elements in a channel's buffer
 	MaxElement   = 64 << 10 // bytes in a channel element
 	MaxKey       = 1_024    // bytes in a map key
 	MaxValue     = 64 << 10 // bytes in a map value
@@ -35,6 +35,10 @@ const (
 	MaxTokens    = 1 << 40  // limiter tokens per call
 	MaxReason    = 1_024    // bytes in the reason for a failed attempt
 	MaxRedrive   = 4_096    // dead letters per redrive
+
+	// DefaultCapacity is the capacity of a dead-letter channel that the cluster creates. Before
+	// VersionOfBacklogs, it is also the maximum capacity.
+	DefaultCapacity = 65_536
 
 	MaxBatch      = 1_024     // elements in one bulk send
 	MaxBatchBytes = 256 << 10 // total size of those elements

@@ -12,7 +12,7 @@ type RetryPolicy struct {
 type DeadLetter struct {
 	Channel  string
 	Attempts int64
-	Reason   string // why the last attempt failed
+	Reason   string // why the last attempt failed; empty if the cluster had no room for it
 }
 
 // Size returns the total length of d's strings in bytes, or 0 if d is nil.

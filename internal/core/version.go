@@ -74,4 +74,7 @@ const (
 	VersionOfLastingCuts  = 12 // a wait group stays cut short until it is deleted; adds Op.Unfinished (rule E4)
 	VersionOfExactRetries = 12 // a request ID identifies one call for at least a TTL (rule B6)
 	VersionOfRevokedWaits = 12 // a revoked session without a stream acquires nothing (rule A6)
+	VersionOfBacklogs     = 12 // raises the maximum capacity of a channel, and adds SetChannelLimit (rule E7)
+	VersionOfJobs         = 12 // tracks failed jobs; adds Arm.Fresh, Op.OverLimit, Op.OmitReason and RemoveJob (rule E15)
+	VersionOfJobWaits     = 12 // a client may exceed its quota of waits by the number of jobs that it holds (rule Q7)
 )

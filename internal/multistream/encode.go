@@ -92,7 +92,7 @@ func appendWait(b []byte, w *coordv1.Wait) ([]byte, bool) {
 	arm := w.GetArms()[0]
 	if arm.GetCount() != 0 || arm.GetLimit() != 0 || arm.GetValue() != "" || arm.GetSide() != 0 || arm.GetAcknowledge() ||
 		len(arm.GetElement()) > 0 || arm.GetCodec() != "" || arm.GetBucket() != nil || arm.GetDelay() != nil ||
-		arm.GetNotify() || !utf8.ValidString(arm.GetName()) {
+		arm.GetNotify() || arm.GetFreshOnly() || !utf8.ValidString(arm.GetName()) {
 		return b, false
 	}
 	b, start := begin(b, waitArms)

@@ -145,36 +145,3 @@ func progressOf(p machine.Plan) *coordv1.CleanupProgress {
 	}
 	return out
 }
-
-// RedriveDeadLetter implements coordv1.UsageServiceServer.
-func (s *usageService) RedriveDeadLetter(ctx context.Context, req *coordv1.RedriveDeadLetterRequest) (*coordv1.RedriveDeadLetterResponse, error) {
-	action := protocol.CallName("redrive a dead letter of", req.GetName())
-	if err := protocol.CheckName(action, req.GetName()); err != nil {
-		return nil, err
-	}
-	c := &machine.RedriveLetter{Name: req.GetName()}
-	if _, err := fmt.Sscanf(req.GetId(), letterIDFormat+"\n", &c.ID.Channel, &c.ID.Send); err != nil {
-		return nil, apierror.Invalid(action, "id is invalid", "use an id from ListDeadLetters")
-	}
-	admission.SetDetail(ctx, fmt.Sprintf("id="+letterIDFormat, c.ID.Channel, c.ID.Send))
-	if err := protocol.CheckVersion(action, core.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
-		return nil, err
-	}
-	result, err := s.proposeIdempotent(ctx, action, c)
-	if err != nil {
-		return nil, err
-	}
-	switch result {
-	case core.Done:
-		return &coordv1.RedriveDeadLetterResponse{}, nil
-	case core.NotFound:
-		return nil, apierror.NotFound(action, "the dead letter was already redriven, received or moved", "list the dead letters again")
-	case core.Busy:
-		return nil, apierror.New(coordv1.Reason_REASON_BUSY, action, "the channel is full", "receive some of its elements, then retry", nil)
-	case core.Closed:
-		return nil, apierror.New(coordv1.Reason_REASON_CLOSED, action, "the channel is closed", "receive the element from the dead-letter channel", nil)
-	case core.Mismatch:
-		return nil, apierror.New(coordv1.Reason_REASON_MISMATCH, action, "the two channels have different codecs", "receive the element from the dead-letter channel", nil)
-	}
-	return nil, apierror.Unexpected(action, result)
-}

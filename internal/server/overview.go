@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/query"
@@ -39,10 +38,10 @@ type overview struct {
 	surveys surveyCache
 }
 
-// view returns a view of this node's current state.
-func (o *overview) view() machine.View {
-	l, _ := o.cfg.Log.Leadership()
-	return o.cfg.Replica.View(l.LeaderID != "")
+// currentView returns a view of this node's state, with its clock advanced to the current time.
+func (s *Server) currentView() machine.View {
+	l, _ := s.cfg.Log.Leadership()
+	return s.cfg.Replica.View(l.LeaderID != "")
 }
 
 // parseScope returns a scope that selects objects by kind and prefix, excluding those that the caller
@@ -86,10 +85,10 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 	if req.GetGroupShards() {
 		search.ShardSets = o.cfg.Replica.ShardSets()
 	}
-	view := o.view()
+	view := o.currentView()
 	found := query.SearchObjects(view, search)
 	out := &coordv1.SearchObjectsResponse{Index: view.Index(), Total: found.Total, Contended: found.Contended}
-	counts := make(map[string]map[string]int64) // keyed by dead-letter channel, which many channels may share
+	queues := o.readQueues(view)
 	for i := range found.Objects {
 		s := &found.Objects[i]
 		object := &coordv1.FoundObject{Summary: summaryOf(&s.Summary), SessionHolds: s.SessionHolds, SessionWaits: s.SessionWaits}
@@ -99,24 +98,11 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 		if s.Waiting > 0 {
 			object.LongestWait = protocol.Duration(s.LongestWait)
 		}
-		if dead := o.deadLetterChannel(ctx, &s.Properties); dead != "" {
-			if counts[dead] == nil {
-				counts[dead] = view.CountDeadLetters(channel.Named(dead))
-			}
-			object.DeadLetter, object.DeadLetters = dead, counts[dead][s.On.Name]+s.Properties.Aside
-		}
+		object.Queue = queues.status(ctx, s.On)
+		object.DeadLetter, object.DeadLetters = object.GetQueue().GetDeadLetter(), object.GetQueue().GetDeadLetters()
 		out.Objects = append(out.Objects, object)
 	}
 	return out, nil
-}
-
-// deadLetterChannel returns the name of an object's dead-letter channel, or "" if it has none that the
-// caller may read.
-func (o *overview) deadLetterChannel(ctx context.Context, of *core.Properties) string {
-	if name := of.Policy.DeadLetter; name != "" && o.admission.MayRead(ctx, channel.Named(name)) {
-		return name
-	}
-	return ""
 }
 
 // GetObject implements coordv1.OverviewServiceServer.
@@ -134,7 +120,7 @@ func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest)
 	if err != nil {
 		return nil, err
 	}
-	view := o.view()
+	view := o.currentView()
 	if req.GetGroupShards() {
 		if owners := o.shardOwners(ctx, view, on); owners != nil {
 			return &coordv1.GetObjectResponse{Explanation: explainHolds(view.Describe(on), nil), Shards: owners, Now: timestamppb.Now()}, nil
@@ -146,9 +132,8 @@ func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest)
 		History:     historyOf(past[:min(len(past), holds)], o.cfg.Replica.EndTime).GetHolds(),
 		Now:         timestamppb.Now(),
 	}
-	traits := view.Traits(on)
-	if dead := o.deadLetterChannel(ctx, &traits); dead != "" {
-		out.DeadLetters = view.CountDeadLetters(channel.Named(dead))[on.Name] + traits.Aside
+	out.Explanation.Queue = o.readQueues(view).status(ctx, on)
+	if out.DeadLetters = out.GetExplanation().GetQueue().GetDeadLetters(); out.GetDeadLetters() > 0 {
 		for _, letter := range view.DeadLetters(on, firstDeadLetters) {
 			out.FirstDeadLetters = append(out.FirstDeadLetters, protocol.EncodeDeadLetter(&letter))
 		}
@@ -188,7 +173,7 @@ func (o *overview) SearchSessions(ctx context.Context, req *coordv1.SearchSessio
 	if err != nil {
 		return nil, err
 	}
-	view, matches := o.view(), protocol.SessionMatcher(protocol.Clip(req.GetContains(), core.MaxMetadata))
+	view, matches := o.currentView(), protocol.SessionMatcher(protocol.Clip(req.GetContains(), core.MaxMetadata))
 	if principal, ok := admission.PrincipalFilter(ctx, req); ok {
 		contains := matches
 		matches = func(id core.SessionID, who string) bool {
@@ -221,7 +206,7 @@ func (o *overview) GetContention(ctx context.Context, req *coordv1.GetContention
 	if err != nil {
 		return nil, err
 	}
-	view := o.view()
+	view := o.currentView()
 	out := contentionOf(query.FindContention(view, &scope, int64(minCycleAge), protocol.ProcessOf))
 	out.Index = view.Index()
 	for _, d := range o.cfg.Replica.RefusedDeadlocks() {

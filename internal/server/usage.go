@@ -2,16 +2,12 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"net/netip"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/admission"
@@ -20,8 +16,8 @@ import (
 	"coordd.dev/internal/server/usage"
 )
 
-// usageService implements coordv1.UsageServiceServer. The read-only methods are in this file, and the others are in
-// cleanup.go.
+// usageService implements coordv1.UsageServiceServer. Usage reports are in this file, bulk cleanups in cleanup.go, and
+// the methods for single jobs and dead letters in jobs.go.
 type usageService struct {
 	coordv1.UnimplementedUsageServiceServer
 	*Server
@@ -99,33 +95,4 @@ func (s *usageService) GetUsage(ctx context.Context, req *coordv1.GetUsageReques
 			return (named == quota.Nobody || c.Client == named) && (c.Client == own || slices.Contains(readable, c.On.Kind))
 		})
 	})
-}
-
-// letterIDFormat is the text format of a channel.ElementID.
-const letterIDFormat = "%d-%d"
-
-// ListDeadLetters implements coordv1.UsageServiceServer.
-func (s *usageService) ListDeadLetters(_ context.Context, req *coordv1.ListDeadLettersRequest) (*coordv1.ListDeadLettersResponse, error) {
-	action := protocol.CallName("list the dead letters of", req.GetName())
-	if err := protocol.CheckName(action, req.GetName()); err != nil {
-		return nil, err
-	}
-	page, err := parsePage(action, "", req.GetOffset(), req.GetLimit(), pageDefault) // this many elements always fit in a message
-	if err != nil {
-		return nil, err
-	}
-	out := &coordv1.ListDeadLettersResponse{}
-	for l := range s.cfg.Replica.View(false).Letters(channel.Named(req.GetName())) {
-		if out.Total++; out.Total <= page.Offset || out.Total > page.Offset+page.Limit {
-			continue
-		}
-		letter := &coordv1.DeadLetterContent{
-			Id: fmt.Sprintf(letterIDFormat, l.ID.Channel, l.ID.Send), DeadLetter: protocol.EncodeDeadLetter(&l.DeadLetter), Element: []byte(l.Value),
-		}
-		if l.Time != 0 {
-			letter.Time = timestamppb.New(time.UnixMilli(l.Time))
-		}
-		out.Letters = append(out.Letters, letter)
-	}
-	return out, nil
 }

@@ -33,7 +33,9 @@ type Queue struct {
 	Depth       int64   // includes dead letters, because they also take up space
 	Utilization float64 // the fraction of its element limit or byte limit in use, whichever is larger
 	DeadLetters int64
+	Running     int64
 	OldestAge   time.Duration
+	Stalled     time.Duration // how long jobs have been ready without any being finished
 }
 
 // usageGauges returns the gauges of quotas and queues, and the function that sets them.
@@ -47,6 +49,8 @@ func usageGauges(m metric.Meter) (all []metric.Observable, observe func(metric.O
 	limit := gauge("coord.quota.limit", "{unit}", "Resource limit for the cluster or client.")
 	depth := gauge("coord.queue.depth", "{element}", "Number of elements in a channel, including delayed elements, unacknowledged elements and dead letters. Reported by the leader for the most backlogged channels.")
 	age := gauge("coord.queue.oldest.age", "s", "Time that a channel's oldest element has been waiting for a receiver.")
+	stalled := gauge("coord.queue.stalled", "s", "Time for which a channel has had jobs ready without any being finished.")
+	running := gauge("coord.queue.running", "{element}", "Number of a channel's jobs that have been received but not yet acknowledged.")
 	dead := gauge("coord.queue.dead_letters", "{element}", "Number of dead letters queued or set aside in a channel.")
 	allDepth := gauge("coord.elements", "{element}", "Total number of elements in all channels. Reported only by the leader.")
 	allDead := gauge("coord.dead_letters", "{element}", "Total number of dead letters in all channels. Reported only by the leader.")
@@ -68,6 +72,8 @@ func usageGauges(m metric.Meter) (all []metric.Observable, observe func(metric.O
 			o.ObserveInt64(depth, q.Depth, of)
 			o.ObserveFloat64(utilization, q.Utilization, of)
 			o.ObserveInt64(age, int64(q.OldestAge/time.Second), of)
+			o.ObserveInt64(stalled, int64(q.Stalled/time.Second), of)
+			o.ObserveInt64(running, q.Running, of)
 			o.ObserveInt64(dead, q.DeadLetters, of)
 		}
 	}

@@ -51,7 +51,7 @@ var limitSources = map[string]string{
 	"encoded select":                                 "protocol.maxUnsplit",
 	"jobs that `Chan.Work`":                          "client.maxConcurrency",
 	"worker backoff":                                 "retry.MinFailurePause retry.MaxFailurePause",
-	"channel buffer":                                 "core.MaxCapacity channel.MaxBytes",
+	"channel buffer":                                 "core.MaxCapacity channel.MinSizeLimit",
 	"reason for a failed attempt":                    "core.MaxReason",
 	"dead letters redriven per call":                 "core.MaxRedrive",
 	"objects per deletion preview":                   "server.maxPreviewed",

@@ -80,7 +80,7 @@ func (g generator) retryOp(o *object) *request {
 	switch on := g.w.model.state(o.on); {
 	case !g.w.usesVersion6() || o.limit == 0:
 	case o.on.Name == deadLetterName:
-		if on.capacity == channel.MaxCapacity || chance(g.r, 12) {
+		if on.capacity == core.DefaultCapacity || chance(g.r, 12) {
 			return &request{opType: machine.OpResize, on: o.on, n: 1 + g.r.Int64N(2)}
 		}
 	case !on.hasPolicy() && chance(g.r, 2), chance(g.r, 16):

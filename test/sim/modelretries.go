@@ -114,7 +114,7 @@ func (p *channelState) waitingAside() []*element {
 func (m *logModel) openDeadLetter() *objectState {
 	dead := m.state(channel.Named(deadLetterName))
 	if !dead.channelExists() {
-		dead.capacity = channel.MaxCapacity
+		dead.capacity = core.DefaultCapacity
 	}
 	dead.resized = dead.resized || !dead.closed
 	return dead

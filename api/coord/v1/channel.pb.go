@@ -363,7 +363,9 @@ type ReceiveRequest struct {
 	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,9,opt,name=priority,proto3" json:"priority,omitempty"`
 	// A note that explains the call's purpose to other users. Limited to 4 KiB.
-	Note          string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
+	// See Arm.fresh_only. Below cluster version 12, the call fails with UNFIT.
+	FreshOnly     bool `protobuf:"varint,11,opt,name=fresh_only,json=freshOnly,proto3" json:"fresh_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -466,6 +468,13 @@ func (x *ReceiveRequest) GetNote() string {
 		return x.Note
 	}
 	return ""
+}
+
+func (x *ReceiveRequest) GetFreshOnly() bool {
+	if x != nil {
+		return x.FreshOnly
+	}
+	return false
 }
 
 type ReceiveResponse struct {
@@ -867,7 +876,7 @@ type ResizeChannelRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The new capacity, from 1 to 65,536.
+	// The new capacity, from 1 to 1,048,576.
 	Capacity      int64 `protobuf:"varint,4,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -979,7 +988,9 @@ type NackRequest struct {
 	// If true, moves the element to the dead-letter channel even if it has not reached the maximum
 	// number of attempts. If no dead-letter channel is configured, the call fails with INVALID and the
 	// caller keeps the element.
-	Permanent     bool `protobuf:"varint,5,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	Permanent bool `protobuf:"varint,5,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	// See Nack.over_limit.
+	OverLimit     bool `protobuf:"varint,6,opt,name=over_limit,json=overLimit,proto3" json:"over_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1049,6 +1060,13 @@ func (x *NackRequest) GetPermanent() bool {
 	return false
 }
 
+func (x *NackRequest) GetOverLimit() bool {
+	if x != nil {
+		return x.OverLimit
+	}
+	return false
+}
+
 type NackResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Result        NackResult             `protobuf:"varint,1,opt,name=result,proto3,enum=coord.v1.NackResult" json:"result,omitempty"`
@@ -1098,7 +1116,7 @@ type SetRetryPolicyRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The channel's capacity, from 1 to 65,536. If it is unset and the channel does not exist, the call
+	// The channel's capacity, from 1 to 1,048,576. If it is unset and the channel does not exist, the call
 	// fails with NOT_FOUND.
 	Capacity *int64 `protobuf:"varint,4,opt,name=capacity,proto3,oneof" json:"capacity,omitempty"`
 	// See SendRequest.codec.
@@ -1373,7 +1391,7 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"\x05delay\x18\b \x01(\v2\x19.google.protobuf.DurationR\x05delayB\v\n" +
 	"\t_capacity\"%\n" +
 	"\x0fSendAllResponse\x12\x12\n" +
-	"\x04sent\x18\x01 \x01(\x05R\x04sent\"\xcc\x02\n" +
+	"\x04sent\x18\x01 \x01(\x05R\x04sent\"\xeb\x02\n" +
 	"\x0eReceiveRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -1387,7 +1405,9 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"wait_limit\x18\b \x01(\v2\x19.google.protobuf.DurationR\twaitLimit\x12\x1a\n" +
 	"\bpriority\x18\t \x01(\x11R\bpriority\x12\x12\n" +
 	"\x04note\x18\n" +
-	" \x01(\tR\x04noteB\v\n" +
+	" \x01(\tR\x04note\x12\x1d\n" +
+	"\n" +
+	"fresh_only\x18\v \x01(\bR\tfreshOnlyB\v\n" +
 	"\t_capacity\"\xb1\x01\n" +
 	"\x0fReceiveResponse\x12\x18\n" +
 	"\aelement\x18\x01 \x01(\fR\aelement\x12\x14\n" +
@@ -1423,14 +1443,16 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1a\n" +
 	"\bcapacity\x18\x04 \x01(\x03R\bcapacity\"\x17\n" +
-	"\x15ResizeChannelResponse\"\xa5\x01\n" +
+	"\x15ResizeChannelResponse\"\xc4\x01\n" +
 	"\vNackRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1a\n" +
 	"\bdelivery\x18\x02 \x01(\tR\bdelivery\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1c\n" +
-	"\tpermanent\x18\x05 \x01(\bR\tpermanent\"<\n" +
+	"\tpermanent\x18\x05 \x01(\bR\tpermanent\x12\x1d\n" +
+	"\n" +
+	"over_limit\x18\x06 \x01(\bR\toverLimit\"<\n" +
 	"\fNackResponse\x12,\n" +
 	"\x06result\x18\x01 \x01(\x0e2\x14.coord.v1.NackResultR\x06result\"\xe4\x01\n" +
 	"\x15SetRetryPolicyRequest\x12%\n" +

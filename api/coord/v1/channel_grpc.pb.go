@@ -38,10 +38,11 @@ const (
 // ChannelService provides channels for sessions without a stream. A retried Send never duplicates an
 // element, and a retried Receive returns the same element. See LockService for how request IDs work.
 //
-// The first call that specifies a capacity (0 to 65,536 elements) creates the channel and sets its
-// codec. A channel with capacity 0 is unbuffered: each send waits for a receiver. Regardless of
-// capacity, a channel is full once its elements total 64 MiB. An open channel with no elements and no
-// waiters is removed automatically.
+// The first call that specifies a capacity (0 to 1,048,576 elements) creates the channel and sets
+// its codec. A capacity above 65,536 requires cluster version 12. A channel with capacity 0 is
+// unbuffered: each send waits for a receiver. Regardless of capacity, a channel is full once it reaches
+// its size limit, which depends on the nodes and is at least 64 MiB. An open channel with no elements
+// and no waiters is removed automatically.
 type ChannelServiceClient interface {
 	// Send adds an element to the channel's buffer or hands it directly to a receiver. The element is
 	// sent exactly once. If the call fails with CLOSED, BUSY or TIMED_OUT, nothing was sent.
@@ -217,10 +218,11 @@ func (c *channelServiceClient) Redrive(ctx context.Context, in *RedriveRequest, 
 // ChannelService provides channels for sessions without a stream. A retried Send never duplicates an
 // element, and a retried Receive returns the same element. See LockService for how request IDs work.
 //
-// The first call that specifies a capacity (0 to 65,536 elements) creates the channel and sets its
-// codec. A channel with capacity 0 is unbuffered: each send waits for a receiver. Regardless of
-// capacity, a channel is full once its elements total 64 MiB. An open channel with no elements and no
-// waiters is removed automatically.
+// The first call that specifies a capacity (0 to 1,048,576 elements) creates the channel and sets
+// its codec. A capacity above 65,536 requires cluster version 12. A channel with capacity 0 is
+// unbuffered: each send waits for a receiver. Regardless of capacity, a channel is full once it reaches
+// its size limit, which depends on the nodes and is at least 64 MiB. An open channel with no elements
+// and no waiters is removed automatically.
 type ChannelServiceServer interface {
 	// Send adds an element to the channel's buffer or hands it directly to a receiver. The element is
 	// sent exactly once. If the call fails with CLOSED, BUSY or TIMED_OUT, nothing was sent.

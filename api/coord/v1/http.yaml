@@ -80,6 +80,8 @@ http:
     - {selector: coord.v1.UsageService.DeleteObjects, post: "/v1/objects:deleteall", body: "*"}
     - {selector: coord.v1.UsageService.RevokeSessions, post: "/v1/sessions:revokeall", body: "*"}
     - {selector: coord.v1.UsageService.PurgeChannel, post: "/v1/channels:purge", body: "*"}
+    - {selector: coord.v1.UsageService.ListJobs, get: "/v1/jobs"}
+    - {selector: coord.v1.UsageService.RemoveJob, post: "/v1/jobs:remove", body: "*"}
     - {selector: coord.v1.UsageService.ListDeadLetters, get: "/v1/deadletters"}
     - {selector: coord.v1.UsageService.RedriveDeadLetter, post: "/v1/deadletters:redrive", body: "*"}
 

@@ -697,8 +697,10 @@ type ExplainObjectResponse struct {
 	// call assumes that the call takes one token.
 	ExpectedWaits      []*durationpb.Duration `protobuf:"bytes,3,rep,name=expected_waits,json=expectedWaits,proto3" json:"expected_waits,omitempty"`
 	ExpectedWaitOfNext *durationpb.Duration   `protobuf:"bytes,4,opt,name=expected_wait_of_next,json=expectedWaitOfNext,proto3" json:"expected_wait_of_next,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Set for a buffered channel.
+	Queue         *QueueStatus `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExplainObjectResponse) Reset() {
@@ -755,6 +757,13 @@ func (x *ExplainObjectResponse) GetExpectedWaits() []*durationpb.Duration {
 func (x *ExplainObjectResponse) GetExpectedWaitOfNext() *durationpb.Duration {
 	if x != nil {
 		return x.ExpectedWaitOfNext
+	}
+	return nil
+}
+
+func (x *ExplainObjectResponse) GetQueue() *QueueStatus {
+	if x != nil {
+		return x.Queue
 	}
 	return nil
 }
@@ -1850,7 +1859,7 @@ var File_coord_v1_inspect_proto protoreflect.FileDescriptor
 
 const file_coord_v1_inspect_proto_rawDesc = "" +
 	"\n" +
-	"\x16coord/v1/inspect.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8c\x01\n" +
+	"\x16coord/v1/inspect.proto\x12\bcoord.v1\x1a\x13coord/v1/jobs.proto\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8c\x01\n" +
 	"\x12ListObjectsRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1b\n" +
@@ -1884,13 +1893,14 @@ const file_coord_v1_inspect_proto_rawDesc = "" +
 	"\vdescription\x18\x01 \x01(\v2\x15.coord.v1.DescriptionR\vdescription\"N\n" +
 	"\x14ExplainObjectRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\x94\x02\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xc1\x02\n" +
 	"\x15ExplainObjectResponse\x127\n" +
 	"\vdescription\x18\x01 \x01(\v2\x15.coord.v1.DescriptionR\vdescription\x122\n" +
 	"\n" +
 	"hold_times\x18\x02 \x01(\v2\x13.coord.v1.HoldTimesR\tholdTimes\x12@\n" +
 	"\x0eexpected_waits\x18\x03 \x03(\v2\x19.google.protobuf.DurationR\rexpectedWaits\x12L\n" +
-	"\x15expected_wait_of_next\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x12expectedWaitOfNext\"\xb6\x01\n" +
+	"\x15expected_wait_of_next\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x12expectedWaitOfNext\x12+\n" +
+	"\x05queue\x18\x05 \x01(\v2\x15.coord.v1.QueueStatusR\x05queue\"\xb6\x01\n" +
 	"\tHoldTimes\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x121\n" +
 	"\x06median\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06median\x12+\n" +
@@ -2069,9 +2079,10 @@ var file_coord_v1_inspect_proto_goTypes = []any{
 	(*TokenBucket)(nil),            // 26: coord.v1.TokenBucket
 	(*Description)(nil),            // 27: coord.v1.Description
 	(*durationpb.Duration)(nil),    // 28: google.protobuf.Duration
-	(*Who)(nil),                    // 29: coord.v1.Who
-	(*timestamppb.Timestamp)(nil),  // 30: google.protobuf.Timestamp
-	(*Ref)(nil),                    // 31: coord.v1.Ref
+	(*QueueStatus)(nil),            // 29: coord.v1.QueueStatus
+	(*Who)(nil),                    // 30: coord.v1.Who
+	(*timestamppb.Timestamp)(nil),  // 31: google.protobuf.Timestamp
+	(*Ref)(nil),                    // 32: coord.v1.Ref
 }
 var file_coord_v1_inspect_proto_depIdxs = []int32{
 	23, // 0: coord.v1.ListObjectsRequest.kind:type_name -> coord.v1.Kind
@@ -2087,50 +2098,51 @@ var file_coord_v1_inspect_proto_depIdxs = []int32{
 	10, // 10: coord.v1.ExplainObjectResponse.hold_times:type_name -> coord.v1.HoldTimes
 	28, // 11: coord.v1.ExplainObjectResponse.expected_waits:type_name -> google.protobuf.Duration
 	28, // 12: coord.v1.ExplainObjectResponse.expected_wait_of_next:type_name -> google.protobuf.Duration
-	28, // 13: coord.v1.HoldTimes.median:type_name -> google.protobuf.Duration
-	28, // 14: coord.v1.HoldTimes.p90:type_name -> google.protobuf.Duration
-	28, // 15: coord.v1.HoldTimes.longest:type_name -> google.protobuf.Duration
-	23, // 16: coord.v1.GetHistoryRequest.kind:type_name -> coord.v1.Kind
-	13, // 17: coord.v1.GetHistoryResponse.holds:type_name -> coord.v1.PastHold
-	29, // 18: coord.v1.PastHold.who:type_name -> coord.v1.Who
-	28, // 19: coord.v1.PastHold.held:type_name -> google.protobuf.Duration
-	0,  // 20: coord.v1.PastHold.end_reason:type_name -> coord.v1.EndReason
-	30, // 21: coord.v1.PastHold.ended:type_name -> google.protobuf.Timestamp
-	23, // 22: coord.v1.GetWaitGraphRequest.kind:type_name -> coord.v1.Kind
-	16, // 23: coord.v1.GetWaitGraphResponse.calls:type_name -> coord.v1.WaitGraphCall
-	17, // 24: coord.v1.GetWaitGraphResponse.edges:type_name -> coord.v1.WaitGraphEdge
-	24, // 25: coord.v1.WaitGraphCall.party:type_name -> coord.v1.Party
-	31, // 26: coord.v1.WaitGraphCall.objects:type_name -> coord.v1.Ref
-	1,  // 27: coord.v1.WaitGraphEdge.type:type_name -> coord.v1.WaitGraphEdgeType
-	31, // 28: coord.v1.WaitGraphEdge.on:type_name -> coord.v1.Ref
-	23, // 29: coord.v1.WatchRequest.kind:type_name -> coord.v1.Kind
-	20, // 30: coord.v1.WatchResponse.changes:type_name -> coord.v1.ObjectChange
-	27, // 31: coord.v1.WatchResponse.present:type_name -> coord.v1.Description
-	2,  // 32: coord.v1.ObjectChange.type:type_name -> coord.v1.ChangeType
-	23, // 33: coord.v1.ObjectChange.kind:type_name -> coord.v1.Kind
-	29, // 34: coord.v1.ObjectChange.who:type_name -> coord.v1.Who
-	28, // 35: coord.v1.ObjectChange.waited:type_name -> google.protobuf.Duration
-	28, // 36: coord.v1.ObjectChange.held:type_name -> google.protobuf.Duration
-	0,  // 37: coord.v1.ObjectChange.end_reason:type_name -> coord.v1.EndReason
-	3,  // 38: coord.v1.InspectService.ListObjects:input_type -> coord.v1.ListObjectsRequest
-	6,  // 39: coord.v1.InspectService.DescribeObject:input_type -> coord.v1.DescribeObjectRequest
-	8,  // 40: coord.v1.InspectService.ExplainObject:input_type -> coord.v1.ExplainObjectRequest
-	11, // 41: coord.v1.InspectService.GetHistory:input_type -> coord.v1.GetHistoryRequest
-	14, // 42: coord.v1.InspectService.GetWaitGraph:input_type -> coord.v1.GetWaitGraphRequest
-	18, // 43: coord.v1.InspectService.Watch:input_type -> coord.v1.WatchRequest
-	21, // 44: coord.v1.InspectService.CheckRight:input_type -> coord.v1.CheckRightRequest
-	4,  // 45: coord.v1.InspectService.ListObjects:output_type -> coord.v1.ListObjectsResponse
-	7,  // 46: coord.v1.InspectService.DescribeObject:output_type -> coord.v1.DescribeObjectResponse
-	9,  // 47: coord.v1.InspectService.ExplainObject:output_type -> coord.v1.ExplainObjectResponse
-	12, // 48: coord.v1.InspectService.GetHistory:output_type -> coord.v1.GetHistoryResponse
-	15, // 49: coord.v1.InspectService.GetWaitGraph:output_type -> coord.v1.GetWaitGraphResponse
-	19, // 50: coord.v1.InspectService.Watch:output_type -> coord.v1.WatchResponse
-	22, // 51: coord.v1.InspectService.CheckRight:output_type -> coord.v1.CheckRightResponse
-	45, // [45:52] is the sub-list for method output_type
-	38, // [38:45] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	29, // 13: coord.v1.ExplainObjectResponse.queue:type_name -> coord.v1.QueueStatus
+	28, // 14: coord.v1.HoldTimes.median:type_name -> google.protobuf.Duration
+	28, // 15: coord.v1.HoldTimes.p90:type_name -> google.protobuf.Duration
+	28, // 16: coord.v1.HoldTimes.longest:type_name -> google.protobuf.Duration
+	23, // 17: coord.v1.GetHistoryRequest.kind:type_name -> coord.v1.Kind
+	13, // 18: coord.v1.GetHistoryResponse.holds:type_name -> coord.v1.PastHold
+	30, // 19: coord.v1.PastHold.who:type_name -> coord.v1.Who
+	28, // 20: coord.v1.PastHold.held:type_name -> google.protobuf.Duration
+	0,  // 21: coord.v1.PastHold.end_reason:type_name -> coord.v1.EndReason
+	31, // 22: coord.v1.PastHold.ended:type_name -> google.protobuf.Timestamp
+	23, // 23: coord.v1.GetWaitGraphRequest.kind:type_name -> coord.v1.Kind
+	16, // 24: coord.v1.GetWaitGraphResponse.calls:type_name -> coord.v1.WaitGraphCall
+	17, // 25: coord.v1.GetWaitGraphResponse.edges:type_name -> coord.v1.WaitGraphEdge
+	24, // 26: coord.v1.WaitGraphCall.party:type_name -> coord.v1.Party
+	32, // 27: coord.v1.WaitGraphCall.objects:type_name -> coord.v1.Ref
+	1,  // 28: coord.v1.WaitGraphEdge.type:type_name -> coord.v1.WaitGraphEdgeType
+	32, // 29: coord.v1.WaitGraphEdge.on:type_name -> coord.v1.Ref
+	23, // 30: coord.v1.WatchRequest.kind:type_name -> coord.v1.Kind
+	20, // 31: coord.v1.WatchResponse.changes:type_name -> coord.v1.ObjectChange
+	27, // 32: coord.v1.WatchResponse.present:type_name -> coord.v1.Description
+	2,  // 33: coord.v1.ObjectChange.type:type_name -> coord.v1.ChangeType
+	23, // 34: coord.v1.ObjectChange.kind:type_name -> coord.v1.Kind
+	30, // 35: coord.v1.ObjectChange.who:type_name -> coord.v1.Who
+	28, // 36: coord.v1.ObjectChange.waited:type_name -> google.protobuf.Duration
+	28, // 37: coord.v1.ObjectChange.held:type_name -> google.protobuf.Duration
+	0,  // 38: coord.v1.ObjectChange.end_reason:type_name -> coord.v1.EndReason
+	3,  // 39: coord.v1.InspectService.ListObjects:input_type -> coord.v1.ListObjectsRequest
+	6,  // 40: coord.v1.InspectService.DescribeObject:input_type -> coord.v1.DescribeObjectRequest
+	8,  // 41: coord.v1.InspectService.ExplainObject:input_type -> coord.v1.ExplainObjectRequest
+	11, // 42: coord.v1.InspectService.GetHistory:input_type -> coord.v1.GetHistoryRequest
+	14, // 43: coord.v1.InspectService.GetWaitGraph:input_type -> coord.v1.GetWaitGraphRequest
+	18, // 44: coord.v1.InspectService.Watch:input_type -> coord.v1.WatchRequest
+	21, // 45: coord.v1.InspectService.CheckRight:input_type -> coord.v1.CheckRightRequest
+	4,  // 46: coord.v1.InspectService.ListObjects:output_type -> coord.v1.ListObjectsResponse
+	7,  // 47: coord.v1.InspectService.DescribeObject:output_type -> coord.v1.DescribeObjectResponse
+	9,  // 48: coord.v1.InspectService.ExplainObject:output_type -> coord.v1.ExplainObjectResponse
+	12, // 49: coord.v1.InspectService.GetHistory:output_type -> coord.v1.GetHistoryResponse
+	15, // 50: coord.v1.InspectService.GetWaitGraph:output_type -> coord.v1.GetWaitGraphResponse
+	19, // 51: coord.v1.InspectService.Watch:output_type -> coord.v1.WatchResponse
+	22, // 52: coord.v1.InspectService.CheckRight:output_type -> coord.v1.CheckRightResponse
+	46, // [46:53] is the sub-list for method output_type
+	39, // [39:46] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_inspect_proto_init() }
@@ -2138,6 +2150,7 @@ func file_coord_v1_inspect_proto_init() {
 	if File_coord_v1_inspect_proto != nil {
 		return
 	}
+	file_coord_v1_jobs_proto_init()
 	file_coord_v1_session_proto_init()
 	file_coord_v1_inspect_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}

@@ -213,7 +213,9 @@ type FoundObject struct {
 	SessionHolds bool `protobuf:"varint,5,opt,name=session_holds,json=sessionHolds,proto3" json:"session_holds,omitempty"`
 	SessionWaits bool `protobuf:"varint,6,opt,name=session_waits,json=sessionWaits,proto3" json:"session_waits,omitempty"`
 	// Set if the object represents a shard set. The number of shards is summary.limit.
-	Shards        *ShardCounts `protobuf:"bytes,7,opt,name=shards,proto3" json:"shards,omitempty"`
+	Shards *ShardCounts `protobuf:"bytes,7,opt,name=shards,proto3" json:"shards,omitempty"`
+	// Set for a buffered channel.
+	Queue         *QueueStatus `protobuf:"bytes,8,opt,name=queue,proto3" json:"queue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -293,6 +295,13 @@ func (x *FoundObject) GetSessionWaits() bool {
 func (x *FoundObject) GetShards() *ShardCounts {
 	if x != nil {
 		return x.Shards
+	}
+	return nil
+}
+
+func (x *FoundObject) GetQueue() *QueueStatus {
+	if x != nil {
+		return x.Queue
 	}
 	return nil
 }
@@ -1747,7 +1756,7 @@ var File_coord_v1_overview_proto protoreflect.FileDescriptor
 
 const file_coord_v1_overview_proto_rawDesc = "" +
 	"\n" +
-	"\x17coord/v1/overview.proto\x12\bcoord.v1\x1a\x16coord/v1/cluster.proto\x1a\x16coord/v1/inspect.proto\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xde\x01\n" +
+	"\x17coord/v1/overview.proto\x12\bcoord.v1\x1a\x16coord/v1/cluster.proto\x1a\x16coord/v1/inspect.proto\x1a\x13coord/v1/jobs.proto\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xde\x01\n" +
 	"\x14SearchObjectsRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1a\n" +
@@ -1761,7 +1770,7 @@ const file_coord_v1_overview_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12/\n" +
 	"\aobjects\x18\x02 \x03(\v2\x15.coord.v1.FoundObjectR\aobjects\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\x03R\x05total\x12\x1c\n" +
-	"\tcontended\x18\x04 \x01(\x03R\tcontended\"\xbb\x02\n" +
+	"\tcontended\x18\x04 \x01(\x03R\tcontended\"\xe8\x02\n" +
 	"\vFoundObject\x121\n" +
 	"\asummary\x18\x01 \x01(\v2\x17.coord.v1.ObjectSummaryR\asummary\x12<\n" +
 	"\flongest_wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\vlongestWait\x12\x1f\n" +
@@ -1770,7 +1779,8 @@ const file_coord_v1_overview_proto_rawDesc = "" +
 	"\fdead_letters\x18\x04 \x01(\x03R\vdeadLetters\x12#\n" +
 	"\rsession_holds\x18\x05 \x01(\bR\fsessionHolds\x12#\n" +
 	"\rsession_waits\x18\x06 \x01(\bR\fsessionWaits\x12-\n" +
-	"\x06shards\x18\a \x01(\v2\x15.coord.v1.ShardCountsR\x06shards\"]\n" +
+	"\x06shards\x18\a \x01(\v2\x15.coord.v1.ShardCountsR\x06shards\x12+\n" +
+	"\x05queue\x18\b \x01(\v2\x15.coord.v1.QueueStatusR\x05queue\"]\n" +
 	"\vShardCounts\x12\x18\n" +
 	"\aunowned\x18\x01 \x01(\x03R\aunowned\x12\x18\n" +
 	"\aworkers\x18\x02 \x01(\x03R\aworkers\x12\x1a\n" +
@@ -1923,17 +1933,18 @@ var file_coord_v1_overview_proto_goTypes = []any{
 	(Kind)(0),                      // 23: coord.v1.Kind
 	(*ObjectSummary)(nil),          // 24: coord.v1.ObjectSummary
 	(*durationpb.Duration)(nil),    // 25: google.protobuf.Duration
-	(*ExplainObjectResponse)(nil),  // 26: coord.v1.ExplainObjectResponse
-	(*PastHold)(nil),               // 27: coord.v1.PastHold
-	(*timestamppb.Timestamp)(nil),  // 28: google.protobuf.Timestamp
-	(*DeadLetter)(nil),             // 29: coord.v1.DeadLetter
-	(*Session)(nil),                // 30: coord.v1.Session
-	(*Who)(nil),                    // 31: coord.v1.Who
-	(*CycleWait)(nil),              // 32: coord.v1.CycleWait
-	(*Member)(nil),                 // 33: coord.v1.Member
-	(*CertificateStatus)(nil),      // 34: coord.v1.CertificateStatus
-	(*IssuerStatus)(nil),           // 35: coord.v1.IssuerStatus
-	(*ScheduledBackups)(nil),       // 36: coord.v1.ScheduledBackups
+	(*QueueStatus)(nil),            // 26: coord.v1.QueueStatus
+	(*ExplainObjectResponse)(nil),  // 27: coord.v1.ExplainObjectResponse
+	(*PastHold)(nil),               // 28: coord.v1.PastHold
+	(*timestamppb.Timestamp)(nil),  // 29: google.protobuf.Timestamp
+	(*DeadLetter)(nil),             // 30: coord.v1.DeadLetter
+	(*Session)(nil),                // 31: coord.v1.Session
+	(*Who)(nil),                    // 32: coord.v1.Who
+	(*CycleWait)(nil),              // 33: coord.v1.CycleWait
+	(*Member)(nil),                 // 34: coord.v1.Member
+	(*CertificateStatus)(nil),      // 35: coord.v1.CertificateStatus
+	(*IssuerStatus)(nil),           // 36: coord.v1.IssuerStatus
+	(*ScheduledBackups)(nil),       // 37: coord.v1.ScheduledBackups
 }
 var file_coord_v1_overview_proto_depIdxs = []int32{
 	23, // 0: coord.v1.SearchObjectsRequest.kind:type_name -> coord.v1.Kind
@@ -1941,55 +1952,56 @@ var file_coord_v1_overview_proto_depIdxs = []int32{
 	24, // 2: coord.v1.FoundObject.summary:type_name -> coord.v1.ObjectSummary
 	25, // 3: coord.v1.FoundObject.longest_wait:type_name -> google.protobuf.Duration
 	3,  // 4: coord.v1.FoundObject.shards:type_name -> coord.v1.ShardCounts
-	23, // 5: coord.v1.GetObjectRequest.kind:type_name -> coord.v1.Kind
-	26, // 6: coord.v1.GetObjectResponse.explanation:type_name -> coord.v1.ExplainObjectResponse
-	27, // 7: coord.v1.GetObjectResponse.history:type_name -> coord.v1.PastHold
-	28, // 8: coord.v1.GetObjectResponse.now:type_name -> google.protobuf.Timestamp
-	29, // 9: coord.v1.GetObjectResponse.first_dead_letters:type_name -> coord.v1.DeadLetter
-	6,  // 10: coord.v1.GetObjectResponse.shards:type_name -> coord.v1.ShardOwners
-	24, // 11: coord.v1.ShardOwners.elections:type_name -> coord.v1.ObjectSummary
-	30, // 12: coord.v1.SearchSessionsResponse.sessions:type_name -> coord.v1.Session
-	23, // 13: coord.v1.GetContentionRequest.kind:type_name -> coord.v1.Kind
-	11, // 14: coord.v1.GetContentionResponse.clients:type_name -> coord.v1.ContendingClient
-	12, // 15: coord.v1.GetContentionResponse.objects:type_name -> coord.v1.ContendedObject
-	13, // 16: coord.v1.GetContentionResponse.edges:type_name -> coord.v1.ContentionEdge
-	14, // 17: coord.v1.GetContentionResponse.refused:type_name -> coord.v1.RefusedDeadlock
-	31, // 18: coord.v1.ContendingClient.who:type_name -> coord.v1.Who
-	23, // 19: coord.v1.ContendedObject.kind:type_name -> coord.v1.Kind
-	25, // 20: coord.v1.ContendedObject.longest_wait:type_name -> google.protobuf.Duration
-	25, // 21: coord.v1.ContentionEdge.for:type_name -> google.protobuf.Duration
-	25, // 22: coord.v1.RefusedDeadlock.ago:type_name -> google.protobuf.Duration
-	32, // 23: coord.v1.RefusedDeadlock.waits:type_name -> coord.v1.CycleWait
-	25, // 24: coord.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
-	17, // 25: coord.v1.GetActivityResponse.intervals:type_name -> coord.v1.Activity
-	28, // 26: coord.v1.Activity.start:type_name -> google.protobuf.Timestamp
-	25, // 27: coord.v1.Activity.covered:type_name -> google.protobuf.Duration
-	25, // 28: coord.v1.Activity.mean_wait:type_name -> google.protobuf.Duration
-	25, // 29: coord.v1.Activity.longest_wait:type_name -> google.protobuf.Duration
-	20, // 30: coord.v1.SurveyMembersResponse.members:type_name -> coord.v1.MemberHealth
-	33, // 31: coord.v1.MemberHealth.member:type_name -> coord.v1.Member
-	21, // 32: coord.v1.MemberHealth.details:type_name -> coord.v1.MemberDetails
-	34, // 33: coord.v1.MemberDetails.certificates:type_name -> coord.v1.CertificateStatus
-	35, // 34: coord.v1.MemberDetails.issuers:type_name -> coord.v1.IssuerStatus
-	36, // 35: coord.v1.MemberDetails.scheduled_backups:type_name -> coord.v1.ScheduledBackups
-	22, // 36: coord.v1.MemberDetails.memory:type_name -> coord.v1.MemoryUsage
-	0,  // 37: coord.v1.OverviewService.SearchObjects:input_type -> coord.v1.SearchObjectsRequest
-	4,  // 38: coord.v1.OverviewService.GetObject:input_type -> coord.v1.GetObjectRequest
-	7,  // 39: coord.v1.OverviewService.SearchSessions:input_type -> coord.v1.SearchSessionsRequest
-	9,  // 40: coord.v1.OverviewService.GetContention:input_type -> coord.v1.GetContentionRequest
-	15, // 41: coord.v1.OverviewService.GetActivity:input_type -> coord.v1.GetActivityRequest
-	18, // 42: coord.v1.OverviewService.SurveyMembers:input_type -> coord.v1.SurveyMembersRequest
-	1,  // 43: coord.v1.OverviewService.SearchObjects:output_type -> coord.v1.SearchObjectsResponse
-	5,  // 44: coord.v1.OverviewService.GetObject:output_type -> coord.v1.GetObjectResponse
-	8,  // 45: coord.v1.OverviewService.SearchSessions:output_type -> coord.v1.SearchSessionsResponse
-	10, // 46: coord.v1.OverviewService.GetContention:output_type -> coord.v1.GetContentionResponse
-	16, // 47: coord.v1.OverviewService.GetActivity:output_type -> coord.v1.GetActivityResponse
-	19, // 48: coord.v1.OverviewService.SurveyMembers:output_type -> coord.v1.SurveyMembersResponse
-	43, // [43:49] is the sub-list for method output_type
-	37, // [37:43] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	26, // 5: coord.v1.FoundObject.queue:type_name -> coord.v1.QueueStatus
+	23, // 6: coord.v1.GetObjectRequest.kind:type_name -> coord.v1.Kind
+	27, // 7: coord.v1.GetObjectResponse.explanation:type_name -> coord.v1.ExplainObjectResponse
+	28, // 8: coord.v1.GetObjectResponse.history:type_name -> coord.v1.PastHold
+	29, // 9: coord.v1.GetObjectResponse.now:type_name -> google.protobuf.Timestamp
+	30, // 10: coord.v1.GetObjectResponse.first_dead_letters:type_name -> coord.v1.DeadLetter
+	6,  // 11: coord.v1.GetObjectResponse.shards:type_name -> coord.v1.ShardOwners
+	24, // 12: coord.v1.ShardOwners.elections:type_name -> coord.v1.ObjectSummary
+	31, // 13: coord.v1.SearchSessionsResponse.sessions:type_name -> coord.v1.Session
+	23, // 14: coord.v1.GetContentionRequest.kind:type_name -> coord.v1.Kind
+	11, // 15: coord.v1.GetContentionResponse.clients:type_name -> coord.v1.ContendingClient
+	12, // 16: coord.v1.GetContentionResponse.objects:type_name -> coord.v1.ContendedObject
+	13, // 17: coord.v1.GetContentionResponse.edges:type_name -> coord.v1.ContentionEdge
+	14, // 18: coord.v1.GetContentionResponse.refused:type_name -> coord.v1.RefusedDeadlock
+	32, // 19: coord.v1.ContendingClient.who:type_name -> coord.v1.Who
+	23, // 20: coord.v1.ContendedObject.kind:type_name -> coord.v1.Kind
+	25, // 21: coord.v1.ContendedObject.longest_wait:type_name -> google.protobuf.Duration
+	25, // 22: coord.v1.ContentionEdge.for:type_name -> google.protobuf.Duration
+	25, // 23: coord.v1.RefusedDeadlock.ago:type_name -> google.protobuf.Duration
+	33, // 24: coord.v1.RefusedDeadlock.waits:type_name -> coord.v1.CycleWait
+	25, // 25: coord.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
+	17, // 26: coord.v1.GetActivityResponse.intervals:type_name -> coord.v1.Activity
+	29, // 27: coord.v1.Activity.start:type_name -> google.protobuf.Timestamp
+	25, // 28: coord.v1.Activity.covered:type_name -> google.protobuf.Duration
+	25, // 29: coord.v1.Activity.mean_wait:type_name -> google.protobuf.Duration
+	25, // 30: coord.v1.Activity.longest_wait:type_name -> google.protobuf.Duration
+	20, // 31: coord.v1.SurveyMembersResponse.members:type_name -> coord.v1.MemberHealth
+	34, // 32: coord.v1.MemberHealth.member:type_name -> coord.v1.Member
+	21, // 33: coord.v1.MemberHealth.details:type_name -> coord.v1.MemberDetails
+	35, // 34: coord.v1.MemberDetails.certificates:type_name -> coord.v1.CertificateStatus
+	36, // 35: coord.v1.MemberDetails.issuers:type_name -> coord.v1.IssuerStatus
+	37, // 36: coord.v1.MemberDetails.scheduled_backups:type_name -> coord.v1.ScheduledBackups
+	22, // 37: coord.v1.MemberDetails.memory:type_name -> coord.v1.MemoryUsage
+	0,  // 38: coord.v1.OverviewService.SearchObjects:input_type -> coord.v1.SearchObjectsRequest
+	4,  // 39: coord.v1.OverviewService.GetObject:input_type -> coord.v1.GetObjectRequest
+	7,  // 40: coord.v1.OverviewService.SearchSessions:input_type -> coord.v1.SearchSessionsRequest
+	9,  // 41: coord.v1.OverviewService.GetContention:input_type -> coord.v1.GetContentionRequest
+	15, // 42: coord.v1.OverviewService.GetActivity:input_type -> coord.v1.GetActivityRequest
+	18, // 43: coord.v1.OverviewService.SurveyMembers:input_type -> coord.v1.SurveyMembersRequest
+	1,  // 44: coord.v1.OverviewService.SearchObjects:output_type -> coord.v1.SearchObjectsResponse
+	5,  // 45: coord.v1.OverviewService.GetObject:output_type -> coord.v1.GetObjectResponse
+	8,  // 46: coord.v1.OverviewService.SearchSessions:output_type -> coord.v1.SearchSessionsResponse
+	10, // 47: coord.v1.OverviewService.GetContention:output_type -> coord.v1.GetContentionResponse
+	16, // 48: coord.v1.OverviewService.GetActivity:output_type -> coord.v1.GetActivityResponse
+	19, // 49: coord.v1.OverviewService.SurveyMembers:output_type -> coord.v1.SurveyMembersResponse
+	44, // [44:50] is the sub-list for method output_type
+	38, // [38:44] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_overview_proto_init() }
@@ -1999,6 +2011,7 @@ func file_coord_v1_overview_proto_init() {
 	}
 	file_coord_v1_cluster_proto_init()
 	file_coord_v1_inspect_proto_init()
+	file_coord_v1_jobs_proto_init()
 	file_coord_v1_session_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -2084,7 +2084,7 @@ type Arm struct {
 	// The number of semaphore permits or limiter tokens to acquire. Must be at least 1.
 	Count int64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	// For a semaphore, this is the limit; 0 selects the stored limit. For a channel, this is the
-	// capacity, from 0 to 65,536; -1 matches any capacity.
+	// capacity, from 0 to 1,048,576; -1 matches any capacity.
 	Limit int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The candidate's value, up to 4 KiB. Valid only for elections.
 	Value string `protobuf:"bytes,6,opt,name=value,proto3" json:"value,omitempty"`
@@ -2117,7 +2117,14 @@ type Arm struct {
 	//
 	// Valid only on a stream, for an exclusive lock that is not delegated and not part of a COMMIT_ALL.
 	// Requires cluster version 10.
-	Notify        bool `protobuf:"varint,14,opt,name=notify,proto3" json:"notify,omitempty"`
+	Notify bool `protobuf:"varint,14,opt,name=notify,proto3" json:"notify,omitempty"`
+	// If true, receives only an element that has not failed yet, and lets all other receivers go first.
+	// Workers set this field while they back off, so that failing jobs do not delay the others. The arm
+	// gets no element if the retry policy allows only one attempt.
+	//
+	// Valid only if `acknowledge` is set and the call has no other arm. Requires cluster version 12.
+	// Nodes of 0.5.0 ignore the field over gRPC.
+	FreshOnly     bool `protobuf:"varint,15,opt,name=fresh_only,json=freshOnly,proto3" json:"fresh_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2246,6 +2253,13 @@ func (x *Arm) GetDelay() *durationpb.Duration {
 func (x *Arm) GetNotify() bool {
 	if x != nil {
 		return x.Notify
+	}
+	return false
+}
+
+func (x *Arm) GetFreshOnly() bool {
+	if x != nil {
+		return x.FreshOnly
 	}
 	return false
 }
@@ -2986,7 +3000,7 @@ func (x *Resize) GetLimit() int64 {
 type ResizeChannel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The new capacity, from 1 to 65,536. An unbuffered channel cannot be resized.
+	// The new capacity, from 1 to 1,048,576. An unbuffered channel cannot be resized.
 	Capacity      int64 `protobuf:"varint,2,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3340,7 +3354,11 @@ type Nack struct {
 	// If true, moves the element to the dead-letter channel even if it has not reached the maximum
 	// number of attempts. If no dead-letter channel is configured, the op returns INVALID and the target
 	// call keeps the element.
-	Permanent     bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	Permanent bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	// If true, the job failed because the cluster rejected one of its calls with LIMIT, so the attempt
+	// does not count against RetryPolicy.max_attempts. The field is ignored if `permanent` is set. It is
+	// also ignored below cluster version 12, where the reason must contain the error of a full cluster.
+	OverLimit     bool `protobuf:"varint,4,opt,name=over_limit,json=overLimit,proto3" json:"over_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3392,6 +3410,13 @@ func (x *Nack) GetReason() string {
 func (x *Nack) GetPermanent() bool {
 	if x != nil {
 		return x.Permanent
+	}
+	return false
+}
+
+func (x *Nack) GetOverLimit() bool {
+	if x != nil {
+		return x.OverLimit
 	}
 	return false
 }
@@ -3480,7 +3505,7 @@ func (x *RetryPolicy) GetDeadLetter() string {
 type SetRetryPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The channel's capacity (1 to 65,536), or -1 to accept any capacity.
+	// The channel's capacity (1 to 1,048,576), or -1 to accept any capacity.
 	Capacity      int64        `protobuf:"varint,2,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	Codec         string       `protobuf:"bytes,3,opt,name=codec,proto3" json:"codec,omitempty"`
 	Policy        *RetryPolicy `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
@@ -3682,7 +3707,7 @@ func (x *DeadLetter) GetReason() string {
 type SendAll struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The channel's capacity (0 to 65,536), or -1 to accept any capacity.
+	// The channel's capacity (0 to 1,048,576), or -1 to accept any capacity.
 	Capacity int64  `protobuf:"varint,2,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	Codec    string `protobuf:"bytes,3,opt,name=codec,proto3" json:"codec,omitempty"`
 	// The batch: 1 to 1,024 elements of up to 64 KiB each, and up to 256 KiB in total.
@@ -3771,7 +3796,7 @@ func (x *SendAll) GetDelay() *durationpb.Duration {
 type CloseChannel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The channel's capacity (0 to 65,536), or -1 to accept any capacity.
+	// The channel's capacity (0 to 1,048,576), or -1 to accept any capacity.
 	Capacity      int64  `protobuf:"varint,2,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	Codec         string `protobuf:"bytes,3,opt,name=codec,proto3" json:"codec,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -6277,7 +6302,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\aredrive\x18\x19 \x01(\v2\x11.coord.v1.RedriveH\x00R\aredrive\x12\x12\n" +
 	"\x03key\x18\x1a \x01(\fH\x00R\x03key\x12.\n" +
 	"\bsend_all\x18\x1b \x01(\v2\x11.coord.v1.SendAllH\x00R\asendAllB\x04\n" +
-	"\x02op\"\xa3\x03\n" +
+	"\x02op\"\xc2\x03\n" +
 	"\x03Arm\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -6293,7 +6318,9 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\tdelegated\x18\v \x01(\bR\tdelegated\x12-\n" +
 	"\x06bucket\x18\f \x01(\v2\x15.coord.v1.TokenBucketR\x06bucket\x12/\n" +
 	"\x05delay\x18\r \x01(\v2\x19.google.protobuf.DurationR\x05delay\x12\x16\n" +
-	"\x06notify\x18\x0e \x01(\bR\x06notify\"7\n" +
+	"\x06notify\x18\x0e \x01(\bR\x06notify\x12\x1d\n" +
+	"\n" +
+	"fresh_only\x18\x0f \x01(\bR\tfreshOnly\"7\n" +
 	"\vTokenBucket\x12\x12\n" +
 	"\x04rate\x18\x01 \x01(\x01R\x04rate\x12\x14\n" +
 	"\x05burst\x18\x02 \x01(\x03R\x05burst\"\x89\x04\n" +
@@ -6370,11 +6397,13 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\x0e2\x11.coord.v1.OnceEndR\x03end\x12-\n" +
 	"\x04keep\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04keep\"%\n" +
 	"\vAcknowledge\x12\x16\n" +
-	"\x06target\x18\x01 \x01(\x04R\x06target\"T\n" +
+	"\x06target\x18\x01 \x01(\x04R\x06target\"s\n" +
 	"\x04Nack\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
-	"\tpermanent\x18\x03 \x01(\bR\tpermanent\"\xc2\x01\n" +
+	"\tpermanent\x18\x03 \x01(\bR\tpermanent\x12\x1d\n" +
+	"\n" +
+	"over_limit\x18\x04 \x01(\bR\toverLimit\"\xc2\x01\n" +
 	"\vRetryPolicy\x12!\n" +
 	"\fmax_attempts\x18\x01 \x01(\x03R\vmaxAttempts\x123\n" +
 	"\abackoff\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\abackoff\x12:\n" +

@@ -1026,7 +1026,8 @@ type DeadLetterContent struct {
 	// The ID to pass to RedriveDeadLetter.
 	Id         string      `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	DeadLetter *DeadLetter `protobuf:"bytes,2,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
-	Element    []byte      `protobuf:"bytes,3,opt,name=element,proto3" json:"element,omitempty"`
+	// Unset if the caller lacks acquire permission on the dead-letter channel.
+	Element []byte `protobuf:"bytes,3,opt,name=element,proto3,oneof" json:"element,omitempty"`
 	// When the element was dead-lettered, according to the leader's clock. Unset if the cluster version
 	// was below 9 at the time.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
@@ -1184,7 +1185,7 @@ var File_coord_v1_usage_proto protoreflect.FileDescriptor
 
 const file_coord_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x14coord/v1/usage.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8e\x01\n" +
+	"\x14coord/v1/usage.proto\x12\bcoord.v1\x1a\x13coord/v1/jobs.proto\x1a\x16coord/v1/session.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8e\x01\n" +
 	"\x0fGetUsageRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x1b\n" +
@@ -1254,22 +1255,26 @@ const file_coord_v1_usage_proto_rawDesc = "" +
 	"\x05stale\x18\x04 \x01(\bR\x05stale\"f\n" +
 	"\x17ListDeadLettersResponse\x125\n" +
 	"\aletters\x18\x01 \x03(\v2\x1b.coord.v1.DeadLetterContentR\aletters\x12\x14\n" +
-	"\x05total\x18\x02 \x01(\x03R\x05total\"\xa4\x01\n" +
+	"\x05total\x18\x02 \x01(\x03R\x05total\"\xb5\x01\n" +
 	"\x11DeadLetterContent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x125\n" +
 	"\vdead_letter\x18\x02 \x01(\v2\x14.coord.v1.DeadLetterR\n" +
-	"deadLetter\x12\x18\n" +
-	"\aelement\x18\x03 \x01(\fR\aelement\x12.\n" +
-	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\">\n" +
+	"deadLetter\x12\x1d\n" +
+	"\aelement\x18\x03 \x01(\fH\x00R\aelement\x88\x01\x01\x12.\n" +
+	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04timeB\n" +
+	"\n" +
+	"\b_element\">\n" +
 	"\x18RedriveDeadLetterRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x1b\n" +
-	"\x19RedriveDeadLetterResponse2\x9b\x04\n" +
+	"\x19RedriveDeadLetterResponse2\xae\x05\n" +
 	"\fUsageService\x12F\n" +
 	"\bGetUsage\x12\x19.coord.v1.GetUsageRequest\x1a\x1a.coord.v1.GetUsageResponse\"\x03\x90\x02\x01\x12U\n" +
 	"\rDeleteObjects\x12\x1e.coord.v1.DeleteObjectsRequest\x1a\x1f.coord.v1.DeleteObjectsResponse\"\x03\x90\x02\x02\x12X\n" +
 	"\x0eRevokeSessions\x12\x1f.coord.v1.RevokeSessionsRequest\x1a .coord.v1.RevokeSessionsResponse\"\x03\x90\x02\x02\x12R\n" +
-	"\fPurgeChannel\x12\x1d.coord.v1.PurgeChannelRequest\x1a\x1e.coord.v1.PurgeChannelResponse\"\x03\x90\x02\x02\x12[\n" +
+	"\fPurgeChannel\x12\x1d.coord.v1.PurgeChannelRequest\x1a\x1e.coord.v1.PurgeChannelResponse\"\x03\x90\x02\x02\x12F\n" +
+	"\bListJobs\x12\x19.coord.v1.ListJobsRequest\x1a\x1a.coord.v1.ListJobsResponse\"\x03\x90\x02\x01\x12I\n" +
+	"\tRemoveJob\x12\x1a.coord.v1.RemoveJobRequest\x1a\x1b.coord.v1.RemoveJobResponse\"\x03\x90\x02\x02\x12[\n" +
 	"\x0fListDeadLetters\x12 .coord.v1.ListDeadLettersRequest\x1a!.coord.v1.ListDeadLettersResponse\"\x03\x90\x02\x01\x12a\n" +
 	"\x11RedriveDeadLetter\x12\".coord.v1.RedriveDeadLetterRequest\x1a#.coord.v1.RedriveDeadLetterResponse\"\x03\x90\x02\x02B!Z\x1fcoordd.dev/api/coord/v1;coordv1b\x06proto3"
 
@@ -1308,6 +1313,10 @@ var file_coord_v1_usage_proto_goTypes = []any{
 	(Kind)(0),                         // 18: coord.v1.Kind
 	(*DeadLetter)(nil),                // 19: coord.v1.DeadLetter
 	(*timestamppb.Timestamp)(nil),     // 20: google.protobuf.Timestamp
+	(*ListJobsRequest)(nil),           // 21: coord.v1.ListJobsRequest
+	(*RemoveJobRequest)(nil),          // 22: coord.v1.RemoveJobRequest
+	(*ListJobsResponse)(nil),          // 23: coord.v1.ListJobsResponse
+	(*RemoveJobResponse)(nil),         // 24: coord.v1.RemoveJobResponse
 }
 var file_coord_v1_usage_proto_depIdxs = []int32{
 	2,  // 0: coord.v1.GetUsageResponse.cluster:type_name -> coord.v1.ResourceUsage
@@ -1329,16 +1338,20 @@ var file_coord_v1_usage_proto_depIdxs = []int32{
 	7,  // 16: coord.v1.UsageService.DeleteObjects:input_type -> coord.v1.DeleteObjectsRequest
 	9,  // 17: coord.v1.UsageService.RevokeSessions:input_type -> coord.v1.RevokeSessionsRequest
 	11, // 18: coord.v1.UsageService.PurgeChannel:input_type -> coord.v1.PurgeChannelRequest
-	13, // 19: coord.v1.UsageService.ListDeadLetters:input_type -> coord.v1.ListDeadLettersRequest
-	16, // 20: coord.v1.UsageService.RedriveDeadLetter:input_type -> coord.v1.RedriveDeadLetterRequest
-	1,  // 21: coord.v1.UsageService.GetUsage:output_type -> coord.v1.GetUsageResponse
-	8,  // 22: coord.v1.UsageService.DeleteObjects:output_type -> coord.v1.DeleteObjectsResponse
-	10, // 23: coord.v1.UsageService.RevokeSessions:output_type -> coord.v1.RevokeSessionsResponse
-	12, // 24: coord.v1.UsageService.PurgeChannel:output_type -> coord.v1.PurgeChannelResponse
-	14, // 25: coord.v1.UsageService.ListDeadLetters:output_type -> coord.v1.ListDeadLettersResponse
-	17, // 26: coord.v1.UsageService.RedriveDeadLetter:output_type -> coord.v1.RedriveDeadLetterResponse
-	21, // [21:27] is the sub-list for method output_type
-	15, // [15:21] is the sub-list for method input_type
+	21, // 19: coord.v1.UsageService.ListJobs:input_type -> coord.v1.ListJobsRequest
+	22, // 20: coord.v1.UsageService.RemoveJob:input_type -> coord.v1.RemoveJobRequest
+	13, // 21: coord.v1.UsageService.ListDeadLetters:input_type -> coord.v1.ListDeadLettersRequest
+	16, // 22: coord.v1.UsageService.RedriveDeadLetter:input_type -> coord.v1.RedriveDeadLetterRequest
+	1,  // 23: coord.v1.UsageService.GetUsage:output_type -> coord.v1.GetUsageResponse
+	8,  // 24: coord.v1.UsageService.DeleteObjects:output_type -> coord.v1.DeleteObjectsResponse
+	10, // 25: coord.v1.UsageService.RevokeSessions:output_type -> coord.v1.RevokeSessionsResponse
+	12, // 26: coord.v1.UsageService.PurgeChannel:output_type -> coord.v1.PurgeChannelResponse
+	23, // 27: coord.v1.UsageService.ListJobs:output_type -> coord.v1.ListJobsResponse
+	24, // 28: coord.v1.UsageService.RemoveJob:output_type -> coord.v1.RemoveJobResponse
+	14, // 29: coord.v1.UsageService.ListDeadLetters:output_type -> coord.v1.ListDeadLettersResponse
+	17, // 30: coord.v1.UsageService.RedriveDeadLetter:output_type -> coord.v1.RedriveDeadLetterResponse
+	23, // [23:31] is the sub-list for method output_type
+	15, // [15:23] is the sub-list for method input_type
 	15, // [15:15] is the sub-list for extension type_name
 	15, // [15:15] is the sub-list for extension extendee
 	0,  // [0:15] is the sub-list for field type_name
@@ -1349,8 +1362,10 @@ func file_coord_v1_usage_proto_init() {
 	if File_coord_v1_usage_proto != nil {
 		return
 	}
+	file_coord_v1_jobs_proto_init()
 	file_coord_v1_session_proto_init()
 	file_coord_v1_usage_proto_msgTypes[7].OneofWrappers = []any{}
+	file_coord_v1_usage_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

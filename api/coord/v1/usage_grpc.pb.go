@@ -23,6 +23,8 @@ const (
 	UsageService_DeleteObjects_FullMethodName     = "/coord.v1.UsageService/DeleteObjects"
 	UsageService_RevokeSessions_FullMethodName    = "/coord.v1.UsageService/RevokeSessions"
 	UsageService_PurgeChannel_FullMethodName      = "/coord.v1.UsageService/PurgeChannel"
+	UsageService_ListJobs_FullMethodName          = "/coord.v1.UsageService/ListJobs"
+	UsageService_RemoveJob_FullMethodName         = "/coord.v1.UsageService/RemoveJob"
 	UsageService_ListDeadLetters_FullMethodName   = "/coord.v1.UsageService/ListDeadLetters"
 	UsageService_RedriveDeadLetter_FullMethodName = "/coord.v1.UsageService/RedriveDeadLetter"
 )
@@ -58,6 +60,14 @@ type UsageServiceClient interface {
 	// The purge skips an element if a receiver was processing it during the dry run or has received it
 	// since. The purge also skips a delayed element if the delay expires while the purge is running.
 	PurgeChannel(ctx context.Context, in *PurgeChannelRequest, opts ...grpc.CallOption) (*PurgeChannelResponse, error)
+	// ListJobs returns a page of a channel's elements without receiving them, and without writing to the
+	// log. It requires read permission. A channel that does not exist has no elements.
+	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
+	// RemoveJob permanently removes one element from a channel. A running job is not interrupted, but is
+	// not retried if its attempt fails. If the job is gone, the call fails with NOT_FOUND. On a retry,
+	// this can mean that an earlier attempt succeeded. The call requires admin permission and cluster
+	// version 12.
+	RemoveJob(ctx context.Context, in *RemoveJobRequest, opts ...grpc.CallOption) (*RemoveJobResponse, error)
 	// ListDeadLetters returns a channel's dead letters without consuming them. It requires read
 	// permission on both the channel and its dead-letter channel.
 	ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error)
@@ -116,6 +126,26 @@ func (c *usageServiceClient) PurgeChannel(ctx context.Context, in *PurgeChannelR
 	return out, nil
 }
 
+func (c *usageServiceClient) ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListJobsResponse)
+	err := c.cc.Invoke(ctx, UsageService_ListJobs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *usageServiceClient) RemoveJob(ctx context.Context, in *RemoveJobRequest, opts ...grpc.CallOption) (*RemoveJobResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveJobResponse)
+	err := c.cc.Invoke(ctx, UsageService_RemoveJob_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *usageServiceClient) ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListDeadLettersResponse)
@@ -167,6 +197,14 @@ type UsageServiceServer interface {
 	// The purge skips an element if a receiver was processing it during the dry run or has received it
 	// since. The purge also skips a delayed element if the delay expires while the purge is running.
 	PurgeChannel(context.Context, *PurgeChannelRequest) (*PurgeChannelResponse, error)
+	// ListJobs returns a page of a channel's elements without receiving them, and without writing to the
+	// log. It requires read permission. A channel that does not exist has no elements.
+	ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
+	// RemoveJob permanently removes one element from a channel. A running job is not interrupted, but is
+	// not retried if its attempt fails. If the job is gone, the call fails with NOT_FOUND. On a retry,
+	// this can mean that an earlier attempt succeeded. The call requires admin permission and cluster
+	// version 12.
+	RemoveJob(context.Context, *RemoveJobRequest) (*RemoveJobResponse, error)
 	// ListDeadLetters returns a channel's dead letters without consuming them. It requires read
 	// permission on both the channel and its dead-letter channel.
 	ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error)
@@ -196,6 +234,12 @@ func (UnimplementedUsageServiceServer) RevokeSessions(context.Context, *RevokeSe
 }
 func (UnimplementedUsageServiceServer) PurgeChannel(context.Context, *PurgeChannelRequest) (*PurgeChannelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PurgeChannel not implemented")
+}
+func (UnimplementedUsageServiceServer) ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListJobs not implemented")
+}
+func (UnimplementedUsageServiceServer) RemoveJob(context.Context, *RemoveJobRequest) (*RemoveJobResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveJob not implemented")
 }
 func (UnimplementedUsageServiceServer) ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListDeadLetters not implemented")
@@ -296,6 +340,42 @@ func _UsageService_PurgeChannel_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _UsageService_ListJobs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListJobsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(UsageServiceServer).ListJobs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: UsageService_ListJobs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(UsageServiceServer).ListJobs(ctx, req.(*ListJobsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _UsageService_RemoveJob_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveJobRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(UsageServiceServer).RemoveJob(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: UsageService_RemoveJob_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(UsageServiceServer).RemoveJob(ctx, req.(*RemoveJobRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _UsageService_ListDeadLetters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListDeadLettersRequest)
 	if err := dec(in); err != nil {
@@ -354,6 +434,14 @@ var UsageService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PurgeChannel",
 			Handler:    _UsageService_PurgeChannel_Handler,
+		},
+		{
+			MethodName: "ListJobs",
+			Handler:    _UsageService_ListJobs_Handler,
+		},
+		{
+			MethodName: "RemoveJob",
+			Handler:    _UsageService_RemoveJob_Handler,
 		},
 		{
 			MethodName: "ListDeadLetters",

@@ -57,13 +57,14 @@ func checkWait(op *Wait) (core.Code, int64) {
 func checkWaitOptions(op *Wait) (core.Code, int64) {
 	single := func(k core.Kind) bool { return len(op.Arms) == 1 && op.Arms[0].On.Kind == k }
 	noLock := func(a core.Arm) bool { return a.On.Kind != core.Lock }
+	misusesFresh := func(a core.Arm) bool { return a.Fresh && (!a.Ack || !single(core.Channel)) }
 	switch {
 	case op.Group != "" && !core.ValidName(op.Group):
 		return core.Invalid, core.MaxName
 	case op.MinHold < 0 || op.MinHold > int64(core.MaxMinHold):
 		return core.Invalid, int64(core.MaxMinHold)
 	case op.Group != "" && !single(core.Semaphore), op.FailFast && !single(core.Limiter),
-		op.MinHold > 0 && slices.ContainsFunc(op.Arms, noLock):
+		op.MinHold > 0 && slices.ContainsFunc(op.Arms, noLock), slices.ContainsFunc(op.Arms, misusesFresh):
 		return core.Invalid, 0
 	}
 	return 0, 0
@@ -135,7 +136,7 @@ func (m *Machine) admit(id core.ID, op *Wait) (arms []core.Arm, r rejection) {
 		}
 	}
 	if !exact && !op.Try {
-		if code, limit := m.admitWaiter(!op.Lineage.Empty()); code != 0 {
+		if code, limit := m.admitWaiter(op, !op.Lineage.Empty()); code != 0 {
 			return nil, rejection{code, limit}
 		}
 	}
@@ -179,8 +180,12 @@ func (m *Machine) admitArm(s core.SessionID, a core.Arm) (core.Code, int64) {
 func (m *Machine) queueFull(a core.Arm) bool { return m.queues.NumArmsOn(a.On) >= MaxWaiters }
 
 // admitWaiter checks whether the client's quotas allow another waiting call.
-func (m *Machine) admitWaiter(hasLineage bool) (code core.Code, limit int64) {
-	if code, limit = m.ledger.Admit(quota.Waits, 1); code == 0 && hasLineage {
+func (m *Machine) admitWaiter(op *Wait, hasLineage bool) (code core.Code, limit int64) {
+	jobs := int64(0)
+	if m.version >= core.VersionOfJobWaits && !slices.ContainsFunc(op.Arms, func(a core.Arm) bool { return a.Ack }) {
+		jobs = m.channels.Deliveries(m.ledger.Caller())
+	}
+	if code, limit = m.ledger.AdmitWait(jobs); code == 0 && hasLineage {
 		return m.ledger.Admit(quota.NamedHolds, 1)
 	}
 	return code, limit
@@ -199,7 +204,7 @@ func (m *Machine) mayPark(id core.ID, op *Wait, released core.ID) bool {
 	case slices.ContainsFunc(op.Arms, m.queueFull):
 		r = rejection{core.Limit, MaxWaiters}
 	default:
-		r.code, r.value = m.admitWaiter(op.Lineage != nil && slices.ContainsFunc(op.Lineage.Holds, keeps))
+		r.code, r.value = m.admitWaiter(op, op.Lineage != nil && slices.ContainsFunc(op.Lineage.Holds, keeps))
 	}
 	if r.code == 0 {
 		r.code, r.value = m.ledger.Admit(quota.WaitingBytes, core.ValueBytes(op.Arms))

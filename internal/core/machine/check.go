@@ -375,6 +375,7 @@ func (c *checker) channels() {
 // channelWaiters summarizes the waiters on one channel.
 type channelWaiters struct {
 	senders, receivers int // number of arms on each side
+	fresh              int // number of receivers with Arm.Fresh
 	ids                map[core.ID]bool
 	firstSender        waitqueue.Waiter
 	firstValue         string // what the first sender wants to send
@@ -386,7 +387,9 @@ func (q *channelWaiters) add(id core.ID, w waitqueue.Waiter, a core.Arm) {
 	}
 	q.ids[id] = true
 	if a.Side == core.SideRecv {
-		q.receivers++
+		if q.receivers++; a.Fresh {
+			q.fresh++
+		}
 		return
 	}
 	if q.senders++; q.senders == 1 || markOf(&w).Compare(markOf(&q.firstSender)) < 0 {
@@ -405,11 +408,22 @@ func (c *checker) channelQueues(on core.Object, q *channelWaiters) {
 		c.failf(3, "%v is closed and empty, but %d receivers wait", on, q.receivers)
 	case t.Limit == 0 && q.senders > 0 && q.receivers > 0 && len(q.ids) > 1:
 		c.failf(3, "%v has no buffer, but %d senders and %d receivers of %d calls wait", on, q.senders, q.receivers, len(q.ids))
-	case q.receivers > 0 && t.Held > t.Unacked+t.Delayed+t.Aside:
+	case q.receivers > q.fresh && t.Held > t.Unacked+t.Delayed+t.Aside:
 		c.failf(3, "%v has %d elements, but %d receivers wait", on, t.Held-t.Unacked-t.Delayed-t.Aside, q.receivers)
-	case q.senders > 0 && hasRoom && t.Bytes+int64(len(q.firstValue)) <= channel.MaxBytes:
+	case q.fresh > 0 && t.Policy.MaxAttempts != 1 && c.hasFreshElement(on):
+		c.failf(3, "%v has a fresh element, but %d receivers wait for one", on, q.fresh)
+	case q.senders > 0 && hasRoom && channel.Size(t.Held+1, t.Bytes+int64(len(q.firstValue))) <= c.m.channels.SizeLimit(on):
 		c.failf(3, "%v has room for the first sender, but %d senders wait", on, q.senders)
 	}
+}
+
+func (c *checker) hasFreshElement(on core.Object) bool {
+	for job := range c.m.channels.Jobs(on, channel.Cursor{}) {
+		if job.State == channel.Ready && !job.Failed {
+			return true
+		}
+	}
+	return false
 }
 
 // heldBytes checks the recorded sizes of the elements that sessions hold.

@@ -49,6 +49,13 @@ type RedriveLetter struct {
 	ID   channel.ElementID
 }
 
+// RemoveJob removes one element from a channel (rule E15). Its result is the channel.JobState that the element was
+// in, or 0 if there is no such element.
+type RemoveJob struct {
+	Name string
+	ID   channel.ElementID
+}
+
 func (*DeleteObjects) command() {}
 
 func (*RevokeSessions) command() {}
@@ -56,6 +63,8 @@ func (*RevokeSessions) command() {}
 func (*Purge) command() {}
 
 func (*RedriveLetter) command() {}
+
+func (*RemoveJob) command() {}
 
 // A StepResult is the result of DeleteObjects, DeleteListed, RevokeSessions and Purge. It is always zero before
 // core.VersionOfQuotas.
@@ -175,4 +184,19 @@ func (m *Machine) redriveLetter(c *RedriveLetter) core.Code {
 		m.channelChanged(channel.Named(m.Traits(on).Policy.DeadLetter), false)
 	}
 	return code
+}
+
+func (m *Machine) removeJob(c *RemoveJob) channel.JobState {
+	if m.version < core.VersionOfJobs {
+		return 0
+	}
+	on := channel.Named(c.Name)
+	state := m.channels.Remove(on, c.ID)
+	if state != 0 {
+		m.channelChanged(on, false)
+	}
+	if state == channel.SetAside { // the next dead letter might be small enough to move
+		m.markChanged(channel.Named(m.Traits(on).Policy.DeadLetter))
+	}
+	return state
 }

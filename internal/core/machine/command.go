@@ -191,6 +191,8 @@ type Op struct {
 	Type       OpType
 	Unused     bool           // for OpEnd: the program never saw Target's grant
 	Permanent  bool           // for OpNack: dead-letter the element without further attempts
+	OverLimit  bool           // for OpNack: the job ran into a limit of the cluster, so the attempt does not count
+	OmitReason bool           // for OpNack: the leader found no room to store the reason
 	Unfinished bool           // for OpAdd with a negative N: also cut the group short
 	Wait       Wait           // for OpWait and OpCondWait
 	Target     core.Seq       // the call whose wait or hold the op applies to

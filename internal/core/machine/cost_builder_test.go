@@ -207,7 +207,7 @@ func (b *builder) setAside(n int, value string, block func(s core.SessionID, dea
 // fillBytes fills a channel but for a kilobyte.
 func (b *builder) fillBytes(s core.SessionID, on core.Object) {
 	value := strings.Repeat("v", core.MaxElement-1)
-	for range channel.MaxBytes / core.MaxElement {
+	for range channel.MinSizeLimit / core.MaxElement {
 		b.do(s, sendTo(on.Name, value))
 	}
 }

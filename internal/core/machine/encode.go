@@ -40,6 +40,8 @@ const (
 	tagRedriveLetter
 	tagDeleteListed
 	tagPurgeKeeping
+	tagSetChannelLimit
+	tagRemoveJob
 )
 
 // flagClient is set in the tag of an Attach or Open if an encoded client follows the tag.

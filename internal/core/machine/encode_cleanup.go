@@ -27,6 +27,10 @@ func appendCleanup(b []byte, c Command) []byte {
 		return b
 	case *RedriveLetter:
 		return appendElementID(wire.AppendString(append(b, tagRedriveLetter), c.Name), c.ID)
+	case *RemoveJob:
+		return appendElementID(wire.AppendString(append(b, tagRemoveJob), c.Name), c.ID)
+	case *SetChannelLimit:
+		return wire.AppendInt(append(b, tagSetChannelLimit), c.Size)
 	}
 	panic("machine: unknown command")
 }
@@ -51,6 +55,10 @@ func decodeCleanup(tag byte, d *wire.Decoder) Command {
 		return c
 	case tagRedriveLetter:
 		return &RedriveLetter{d.String(), decodeElementID(d)}
+	case tagRemoveJob:
+		return &RemoveJob{d.String(), decodeElementID(d)}
+	case tagSetChannelLimit:
+		return &SetChannelLimit{d.Int()}
 	}
 	d.Fail("unknown command")
 	return nil

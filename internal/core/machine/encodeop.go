@@ -59,7 +59,7 @@ func appendOp(b []byte, op *Op) []byte {
 		}
 		return b
 	case OpNack:
-		return wire.AppendBool(wire.AppendString(wire.AppendUint(b, op.Target), op.Value), op.Permanent)
+		return wire.AppendUint(wire.AppendString(wire.AppendUint(b, op.Target), op.Value), op.nackFlags())
 	case OpSetPolicy:
 		return op.Policy.Append(wire.AppendString(wire.AppendInt(op.On.Append(b), op.N), op.Codec))
 	case OpRedrive:
@@ -89,6 +89,32 @@ func appendWait(b []byte, w *Wait) []byte {
 		b = waitqueue.AppendLineage(b, w.Lineage)
 	}
 	return waitqueue.AppendWaitOptions(b, w.Group, w.MinHold)
+}
+
+// These flags are part of an encoded OpNack.
+const (
+	flagPermanent = 1 << iota
+	flagOverLimit
+	flagOmitReason
+)
+
+func (op *Op) nackFlags() (f uint8) {
+	if op.Permanent {
+		f |= flagPermanent
+	}
+	if op.OverLimit {
+		f |= flagOverLimit
+	}
+	if op.OmitReason {
+		f |= flagOmitReason
+	}
+	return f
+}
+
+func decodeNack(d *wire.Decoder, op *Op) {
+	op.Target, op.Value = core.Seq(d.Uint(maxUint)), d.String()
+	f := d.Uint(flagPermanent | flagOverLimit | flagOmitReason)
+	op.Permanent, op.OverLimit, op.OmitReason = f&flagPermanent != 0, f&flagOverLimit != 0, f&flagOmitReason != 0
 }
 
 func appendTable(b []byte, op *table.Op) []byte {
@@ -175,7 +201,7 @@ func decodeOp(d *wire.Decoder, op *Op) {
 			op.Slots = append(op.Slots, d.Int())
 		}
 	case OpNack:
-		op.Target, op.Value, op.Permanent = core.Seq(d.Uint(maxUint)), d.String(), d.Bool()
+		decodeNack(d, op)
 	case OpSetPolicy:
 		op.On, op.N, op.Codec, op.Policy = core.DecodeObject(d), d.Int(), d.String(), new(core.DecodeRetryPolicy(d))
 	case OpRedrive:

@@ -24,6 +24,7 @@ type Handle interface {
 	Apply(index uint64, increment int64, commands []Command) ([]any, []Event)
 	Read(r *Read) ReadResult
 	Ledger() *quota.Ledger
+	ChannelLimit() int64
 	Restoring() bool
 	Hash() uint64
 	Index() uint64
@@ -76,6 +77,8 @@ type View interface {
 	Charges(add func(quota.Charge))
 	Ledger() *quota.Ledger
 	Queues() iter.Seq[channel.Queue]
+	Queue(on core.Object) Queue
+	Jobs(on core.Object, from channel.Cursor) iter.Seq[Job]
 	Letters(of core.Object) iter.Seq[channel.Letter]
 	PlanDelete(kind core.Kind, prefix string) (p Plan)
 	Deletable(from core.Object, prefix string) iter.Seq[Deletable]

@@ -345,6 +345,9 @@ func (m *Machine) loadFormat10(take func() (*wire.Decoder, error), format int) e
 	if err := m.sessions.RestoreUsedIDs(take); err != nil {
 		return fmt.Errorf("used request IDs: %w", err)
 	}
+	if err := m.channels.RestoreFormat10(take); err != nil {
+		return fmt.Errorf("failures in channels: %w", err)
+	}
 	return nil
 }
 

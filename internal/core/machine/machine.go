@@ -156,6 +156,7 @@ const (
 //	Open, Call             OpenResult, CallResult
 //	Describe, List, Read   *Description, ObjectList, ReadResult
 //	RevokeHold             RevokeHoldResult
+//	RemoveJob              channel.JobState
 //	Sessions               SessionList
 //	cleanup steps          StepResult
 //	restore commands       RestoreResult
@@ -215,6 +216,10 @@ func (m *Machine) applyCommand(c Command) any {
 		return m.setWallTime(c.Now)
 	case *SetQuota:
 		return m.setQuota(c)
+	case *SetChannelLimit:
+		return m.setChannelLimit(c)
+	case *RemoveJob:
+		return m.removeJob(c)
 	case *DeleteObjects:
 		return m.deleteObjects(c)
 	case *DeleteListed:

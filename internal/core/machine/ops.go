@@ -110,7 +110,7 @@ func (m *Machine) dispatch(id core.ID, op *Op) {
 	case OpAck:
 		m.ack(id, op.Target)
 	case OpNack:
-		m.nack(id, op.Target, attempt{reason: op.Value, permanent: op.Permanent})
+		m.nack(id, op)
 	case OpSetPolicy:
 		m.setPolicy(id, op)
 	case OpRedrive:

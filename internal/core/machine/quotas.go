@@ -20,8 +20,39 @@ func (m *Machine) setQuota(c *SetQuota) core.Code {
 	if m.version < core.VersionOfQuotas {
 		return core.Invalid
 	}
+	before := m.ledger.Usage(c.Client, quota.ChannelBytes).Limit
 	m.ledger.SetQuota(c.Client, c.Quota)
+	if m.version >= core.VersionOfBacklogs && m.ledger.Usage(c.Client, quota.ChannelBytes).Limit > before {
+		m.channelLimitsRaised()
+	}
 	return core.Done
+}
+
+// SetChannelLimit sets the size that the nodes have room for in one channel (rule E7).
+type SetChannelLimit struct{ Size int64 }
+
+func (*SetChannelLimit) command() {}
+
+func (m *Machine) setChannelLimit(c *SetChannelLimit) core.Code {
+	if m.version < core.VersionOfBacklogs {
+		return core.Invalid
+	}
+	m.channels.SetClusterLimit(c.Size)
+	m.channelLimitsRaised()
+	return core.Done
+}
+
+// ChannelLimit returns the size from the last SetChannelLimit, or 0.
+func (m *Machine) ChannelLimit() int64 { return m.channels.ClusterLimit() }
+
+// channelLimitsRaised retries the senders and dead letters that are waiting for room in any channel.
+func (m *Machine) channelLimitsRaised() {
+	for on, ok := m.queues.NextObject(core.Object{Kind: core.Channel}); ok && on.Kind == core.Channel; on, ok = m.queues.NextObject(on.Next()) {
+		m.markRunnable(on, core.SideSend)
+	}
+	for _, on := range m.channels.Awaited() {
+		m.markChanged(on)
+	}
 }
 
 // A countedTable is a table whose records are charged to the ledger.

@@ -89,6 +89,7 @@ func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 			m.channels.Ack(id, a.On)
 		case why == EndCompleted: // Onces.Complete has already released the hold
 		case a.On.Kind == core.Channel:
+			how.unused = how.unused || m.wasUnresponsive(id.Session, why, h.Since)
 			dead = m.returnElement(id, a, why, how)
 		default:
 			m.objects(a.On.Kind).Release(id, a, a.N)

@@ -347,6 +347,7 @@ func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 	}
 	m.sessions.SkipTo(max(from.sessions.LastID()+restoredGap, core.SessionID(numbers)))
 	m.locks, m.elections, m.waitGroups, m.onces = from.locks, from.elections, from.waitGroups, from.onces
+	from.channels.SetClusterLimit(m.channels.ClusterLimit())
 	m.maps, m.channels, m.limiters = from.maps, from.channels, from.limiters
 	m.onces.Rebase(from.clock, m.clock)
 	m.channels.Rebase(from.clock, m.clock)

@@ -19,27 +19,41 @@ const (
 
 // An attempt describes the outcome of processing an element that was not acknowledged.
 type attempt struct {
-	reason    string // why the attempt failed; "" if the receiver gave no reason
-	permanent bool   // further attempts would fail too
-	unused    bool   // do not count the attempt: the program never saw the element, or is shutting down
-	revoked   bool   // an operator has revoked the hold
+	channel.Attempt // the reason is "" if the receiver gave none
+
+	unused  bool // do not count the attempt: the program never saw the element, or is shutting down
+	revoked bool // an operator has revoked the hold
 }
 
 // returnElement returns an unacknowledged element to its channel, and reports whether it has become
 // a dead letter.
 func (m *Machine) returnElement(id core.ID, a core.Arm, why Ending, how attempt) (dead bool) {
+	if m.version >= core.VersionOfPostponing && m.version < core.VersionOfJobs {
+		how.OverLimit = core.ReportsFullCluster(how.Reason)
+	}
+	how.Reason = cmp.Or(how.Reason, defaultReason(why))
 	switch {
 	case m.version < core.VersionOfChannels:
 		m.channels.Release(id, a, a.N)
+	case m.channels.DropRemoved(id, a.On):
 	case how.unused && (m.version >= core.VersionOfRequeue || m.Traits(a.On).Policy != core.RetryPolicy{}):
 		m.channels.Undeliver(id, a.On)
-	case m.version >= core.VersionOfPostponing && !how.permanent && core.ReportsFullCluster(how.reason):
-		m.channels.Postpone(id, a.On)
-	case m.channels.Fail(id, a.On, cmp.Or(how.reason, defaultReason(why)), how.permanent):
+	case m.channels.Fail(id, a, how.Attempt):
 		m.markChanged(channel.Named(m.Traits(a.On).Policy.DeadLetter))
 		return true
 	}
 	return false
+}
+
+// wasUnresponsive reports whether a session that is being lost had already stopped renewing its lease when it
+// was given an element at the given time (rule E15).
+func (m *Machine) wasUnresponsive(s core.SessionID, why Ending, delivered core.Clock) bool {
+	if m.version < core.VersionOfJobs || why != EndExpired && why != EndReplaced {
+		return false
+	}
+	l, _ := m.sessions.Lease(s)
+	st, _ := m.sessions.State(s)
+	return int64(delivered-st.RenewedAt) > l.TTL/2
 }
 
 // defaultReason returns the failure reason to record in a dead letter if the receiver gave no reason.
@@ -58,17 +72,18 @@ func defaultReason(why Ending) string {
 }
 
 // nack marks the delivery attempt for a received element as failed.
-func (m *Machine) nack(id core.ID, to core.Seq, how attempt) {
-	target, on, ok := m.heldElement(id, to)
+func (m *Machine) nack(id core.ID, op *Op) {
+	target, on, ok := m.heldElement(id, op.Target)
 	switch {
 	case !ok:
-	case len(how.reason) > core.MaxReason || !utf8.ValidString(how.reason):
+	case len(op.Value) > core.MaxReason || !utf8.ValidString(op.Value):
 		m.answer(id, core.Invalid, core.MaxReason)
-	case how.permanent && m.Traits(on).Policy.DeadLetter == "":
+	case op.Permanent && m.Traits(on).Policy.DeadLetter == "":
 		m.answer(id, core.Invalid, 0)
 	default:
 		result := session.StoredResult{Code: core.Done, Value: NackRetry}
-		if m.endHold(target, EndReleased, how) {
+		how := channel.Attempt{Reason: op.Value, Permanent: op.Permanent, OverLimit: op.OverLimit, OmitReason: op.OmitReason}
+		if m.endHold(target, EndReleased, attempt{Attempt: how}) {
 			result.Value = NackDead
 		}
 		m.answerAndStore(id, result)

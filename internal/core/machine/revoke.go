@@ -70,7 +70,7 @@ func (m *Machine) recallHold(id core.ID, ttl int64) {
 // takeHold ends a hold immediately and stores the result Revoked, so that the client is notified even
 // if its stream breaks.
 func (m *Machine) takeHold(id core.ID) {
-	m.endHold(id, EndRevoked, attempt{reason: revokedAttempt, revoked: true})
+	m.endHold(id, EndRevoked, attempt{Reason: revokedAttempt, revoked: true})
 	if m.sessions.Unary(id.Session) {
 		m.revoke(&Revoke{Session: id.Session})
 		return

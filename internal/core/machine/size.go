@@ -118,7 +118,7 @@ func (m *Machine) Forecast(s core.SessionID, request string, op *Op) Forecast {
 		return Forecast{}
 	}
 	f, charge := Forecast{Grows: true, Client: m.sessions.Client(s)}, 0
-	f.HoldsJob = m.channels.HasDeliveries(f.Client)
+	f.HoldsJob = m.channels.Deliveries(f.Client) > 0
 	switch op.Type {
 	case OpWait:
 		for _, a := range op.Wait.Arms {

@@ -29,7 +29,7 @@ const (
 	magic8 = "coordd snapshot 8\n" // adds Redis keys to leases; used by versions 7 and 8
 	magic9 = "coordd snapshot 9\n" // adds record owners, quotas and idle timeouts; used by versions 9 to 11
 
-	magic10 = "coordd snapshot 10\n" // adds the digests of requests, and used request IDs; used from version 12
+	magic10 = "coordd snapshot 10\n" // adds the digests of requests, used request IDs and failed jobs; used from version 12
 
 	latestFormat = 10
 
@@ -218,12 +218,12 @@ func (m *Machine) saveResultData(emit func([]byte) error) error {
 	return m.sessions.SaveData(emit)
 }
 
-// saveFormat10 emits the table that format 10 adds.
+// saveFormat10 emits the tables that format 10 adds.
 func (m *Machine) saveFormat10(emit func([]byte) error) error {
 	if m.version < core.VersionOfExactRetries {
 		return nil
 	}
-	return m.sessions.SaveUsedIDs(emit)
+	return errors.Join(m.sessions.SaveUsedIDs(emit), m.channels.SaveFormat10(emit))
 }
 
 // A countingWriter counts the bytes written through it.

@@ -21,6 +21,7 @@ func (m *Machine) digestOf(c *Call) uint64 {
 	}
 	op := c.Op
 	op.Seq, op.Target, op.Keep, op.IdleTimeout, op.Wait = 0, 0, 0, 0, Wait{}
+	op.OverLimit, op.OmitReason = false, false
 	if len(c.Op.Wait.Arms) > 1 && c.Op.Wait.Commit == core.CommitAll {
 		op.Wait.Commit = core.CommitAll
 	}

@@ -44,6 +44,12 @@ func (m *Machine) upgradeLedger() {
 	if m.version >= core.VersionOfExactRetries {
 		m.sessions.TrackUsedIDs()
 	}
+	if m.version >= core.VersionOfBacklogs {
+		m.channels.EnableBacklogs()
+	}
+	if m.version >= core.VersionOfJobs {
+		m.channels.TrackJobs()
+	}
 }
 
 // Version returns the state machine version that the op requires. If the op uses only features that
@@ -52,6 +58,9 @@ func (m *Machine) upgradeLedger() {
 func (op *Op) Version() uint64 {
 	if op.Unfinished {
 		return core.VersionOfLastingCuts
+	}
+	if op.OverLimit || op.OmitReason {
+		return core.VersionOfJobs
 	}
 	if op.Type == OpSendAll {
 		return core.VersionOfSendAll
@@ -65,12 +74,17 @@ func (op *Op) Version() uint64 {
 	w := &op.Wait
 	limiters := op.Type >= OpLimiter || op.Unused || op.Keep != 0 || op.On.Kind == core.Limiter ||
 		w.Group != "" || w.MinHold != 0 || w.FailFast
+	notify := false
 	for i := range w.Arms {
 		a := &w.Arms[i]
-		if a.Notify {
-			return core.VersionOfNotify
+		if a.Fresh {
+			return core.VersionOfJobs
 		}
+		notify = notify || a.Notify
 		limiters = limiters || a.On.Kind == core.Limiter || a.Rate != 0 || a.After != 0
+	}
+	if notify {
+		return core.VersionOfNotify
 	}
 	if op.IdleTimeout != 0 {
 		return core.VersionOfQuotas

@@ -41,7 +41,7 @@ func Weight(c Command) int {
 		ops = mapCost(&c.Op)
 	case *List:
 		ops += min(max(c.Max, 1), maxListed)
-	case *DeleteObjects, *DeleteListed, *RevokeSessions, *Purge, *RedriveLetter:
+	case *DeleteObjects, *DeleteListed, *RevokeSessions, *Purge, *RedriveLetter, *RemoveJob, *SetChannelLimit:
 		ops = redriveCost
 	case *Revoke, *Sessions: // these read all holds of a session, or of all sessions
 		return maxWeight

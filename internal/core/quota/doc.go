@@ -36,6 +36,9 @@
 // subtracted from this overdraft, so a producer that shares the workers' client always leaves room for
 // emptier channels. An empty channel accepts one element of any size until the overdraft is used up.
 //
+// Similarly, idle workers must not use up the waits that running jobs need. From version 12, a client may
+// exceed the limits on [Waits] by the number of jobs that it holds, except to wait for another job.
+//
 // Usage is computed by summing the charges of all records, so it is not stored in snapshots.
 //
 // This package does not identify clients. Package internal/server/admission does that, and also

@@ -224,6 +224,11 @@ func (l *Ledger) Admit(r Resource, n int64) (core.Code, int64) {
 	return l.admit(r, demand{own: n, total: n})
 }
 
+// AdmitWait is like Admit for one waiting call of a client that holds the given number of jobs (rule Q7).
+func (l *Ledger) AdmitWait(jobs int64) (core.Code, int64) {
+	return l.admit(Waits, demand{own: 1, total: 1, overdraft: jobs})
+}
+
 // AdmitReplacement is like Admit for a call that also frees an amount that is charged to owner.
 func (l *Ledger) AdmitReplacement(r Resource, n int64, owner Client, freed int64) (core.Code, int64) {
 	switch {

@@ -1,6 +1,10 @@
 package waitqueue
 
-import "coordd.dev/internal/core"
+import (
+	"math"
+
+	"coordd.dev/internal/core"
+)
 
 // A Waiter is a blocked call. Its Arms, Rounds and Options are shared between copies of the queues,
 // and must not be modified in place.
@@ -25,7 +29,10 @@ type Place struct {
 
 // Place returns an arm's position in its queue.
 func (w *Waiter) Place(arm int) Place {
-	if w.Rounds == nil {
+	switch {
+	case w.Arms[arm].Fresh: // it can be blocked while other receivers could proceed, so it must be behind them all
+		return Place{math.MinInt32, 1, w.Ticket}
+	case w.Rounds == nil:
 		return Place{w.Priority, 0, w.Ticket}
 	}
 	return Place{w.Priority, w.Rounds[arm], w.Ticket}
@@ -37,6 +44,9 @@ func (w *Waiter) PlaceIn(obj core.Object) Place {
 		if w.Arms[i].On == obj {
 			return w.Place(i)
 		}
+	}
+	if len(w.Arms) == 1 {
+		return w.Place(0)
 	}
 	return Place{w.Priority, 0, w.Ticket}
 }

@@ -164,6 +164,8 @@ func otherMethods() map[string]MethodRule {
 		coordv1.UsageService_DeleteObjects_FullMethodName:     fromRequest(deleteObjectsPermissions).exempt(),
 		coordv1.UsageService_RevokeSessions_FullMethodName:    {permissions: []Permission{{rights.Admin, rights.All(rights.Session)}}, neverLimited: true},
 		coordv1.UsageService_PurgeChannel_FullMethodName:      namedObject(rights.Admin, core.Channel).exempt(),
+		coordv1.UsageService_ListJobs_FullMethodName:          namedObject(rights.Read, core.Channel),
+		coordv1.UsageService_RemoveJob_FullMethodName:         namedObject(rights.Admin, core.Channel).exempt(),
 		coordv1.UsageService_ListDeadLetters_FullMethodName:   namedObject(rights.Read, core.Channel),
 		coordv1.UsageService_RedriveDeadLetter_FullMethodName: {permissionsFor: namedObject(rights.Acquire, core.Channel).permissionsFor, alwaysAudited: true},
 

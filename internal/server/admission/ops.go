@@ -82,11 +82,20 @@ func (c *Controller) isHidden(caller *Caller, on core.Object) bool {
 
 // MayRead reports whether the caller may read an object.
 func (c *Controller) MayRead(ctx context.Context, on core.Object) bool {
+	return c.may(ctx, rights.Read, on)
+}
+
+// MayAcquire reports whether the caller may acquire an object, which includes receiving from a channel.
+func (c *Controller) MayAcquire(ctx context.Context, on core.Object) bool {
+	return c.may(ctx, rights.Acquire, on)
+}
+
+func (c *Controller) may(ctx context.Context, verb rights.Verb, on core.Object) bool {
 	caller := CallerOf(ctx)
 	if c.cfg.Rights == nil || caller == nil {
 		return true
 	}
-	ok, _ := c.cfg.Rights.Authorize(caller.identity.Principal, rights.Read, resource(on.Kind, on.Name))
+	ok, _ := c.cfg.Rights.Authorize(caller.identity.Principal, verb, resource(on.Kind, on.Name))
 	return ok
 }
 

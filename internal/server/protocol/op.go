@@ -77,6 +77,7 @@ func parseOpOnCall(out *machine.Op, in *coordv1.Op) bool {
 	case *coordv1.Op_Nack:
 		out.Type, out.Target = machine.OpNack, core.Seq(op.Nack.GetTarget())
 		out.Value, out.Permanent = Clip(op.Nack.GetReason(), core.MaxReason), op.Nack.GetPermanent()
+		out.OverLimit = op.Nack.GetOverLimit()
 	default:
 		return false
 	}
@@ -226,6 +227,7 @@ func appendArms(arms []core.Arm, in []*coordv1.Arm) []core.Arm {
 			Side:   parseSide(arm.GetSide()),
 			Shared: arm.GetShared(),
 			Ack:    arm.GetAcknowledge(),
+			Fresh:  arm.GetFreshOnly(),
 			N:      n,
 			Limit:  limit,
 			Rate:   rate,

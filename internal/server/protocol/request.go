@@ -333,7 +333,7 @@ func ParseChannelArm(action, name string, side core.Side, capacity *int64, codec
 		return a, err
 	}
 	if capacity != nil && a.Limit < 0 {
-		return a, apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose a value from 0 to %d, or omit it for any capacity", channel.MaxCapacity))
+		return a, apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose a value from 0 to %d, or omit it for any capacity", core.MaxCapacity))
 	}
 	return a, CheckChannelArm(action, nil, &a)
 }
@@ -343,12 +343,14 @@ func CheckChannelArm(action string, element []byte, a *core.Arm) error {
 	switch {
 	case a.Side != core.SideSend && a.Side != core.SideRecv:
 		return apierror.Invalid(action, "a channel arm has no side", "choose SIDE_SEND or SIDE_RECEIVE")
-	case a.Limit < core.AnyCapacity || a.Limit > channel.MaxCapacity:
-		return apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose a value from 0 to %d, or %d for any capacity", channel.MaxCapacity, core.AnyCapacity))
+	case a.Limit < core.AnyCapacity || a.Limit > core.MaxCapacity:
+		return apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose a value from 0 to %d, or %d for any capacity", core.MaxCapacity, core.AnyCapacity))
 	case a.Side == core.SideSend && a.Ack:
 		return apierror.Invalid(action, "acknowledge is not allowed on a send", "omit it")
 	case a.Side == core.SideRecv && len(element) > 0:
 		return apierror.Invalid(action, "element is not allowed on a receive", "omit it")
+	case a.Fresh && !a.Ack:
+		return apierror.Invalid(action, "fresh_only is set without acknowledge", "set both or neither")
 	case a.Ack && a.Limit == 0:
 		return apierror.Invalid(action, "a channel with capacity 0 has no elements to acknowledge", "choose a capacity of 1 or more")
 	}

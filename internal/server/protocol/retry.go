@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -83,10 +85,13 @@ func encodeRetryPolicy(p core.RetryPolicy) *coordv1.RetryPolicy {
 	}
 }
 
+// omittedReason replaces a reason that a dead letter does not store (rule E15).
+const omittedReason = "the reason was not stored, because the cluster was full"
+
 // EncodeDeadLetter converts a dead letter, which may be nil.
 func EncodeDeadLetter(d *core.DeadLetter) *coordv1.DeadLetter {
 	if d == nil {
 		return nil
 	}
-	return &coordv1.DeadLetter{Channel: d.Channel, Attempts: d.Attempts, Reason: d.Reason}
+	return &coordv1.DeadLetter{Channel: d.Channel, Attempts: d.Attempts, Reason: cmp.Or(d.Reason, omittedReason)}
 }

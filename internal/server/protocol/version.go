@@ -11,9 +11,9 @@ import (
 )
 
 // RestrictFrame removes the features that the cluster's state machine version does not support, because an
-// older node would stop when it encountered them (rule H2). It clears delegation (rule F12), End.unused and
-// Add.unfinished, since those calls must succeed even without them. It replaces any other unsupported op with one
-// that every version rejects as INVALID.
+// older node would stop when it encountered them (rule H2). It clears delegation (rule F12), End.unused,
+// Add.unfinished and Nack.over_limit, since those calls must succeed even without them. It replaces any other
+// unsupported op with one that every version rejects as INVALID.
 func RestrictFrame(f *machine.Frame, version uint64) {
 	for i := range f.Ops {
 		op := &f.Ops[i]
@@ -27,6 +27,9 @@ func RestrictFrame(f *machine.Frame, version uint64) {
 		}
 		if version < core.VersionOfLastingCuts {
 			op.Unfinished = false
+		}
+		if version < core.VersionOfJobs {
+			op.OverLimit = false
 		}
 		if NeededVersion(op) > version {
 			*op = invalidOp(op.Seq)
@@ -47,8 +50,26 @@ func NeededVersion(op *machine.Op) uint64 {
 		return uint64(op.N)
 	case op.Type == machine.OpResize && op.On.Kind == core.Semaphore:
 		return max(op.Version(), core.VersionOfResize)
+	case largestCapacity(op) > core.DefaultCapacity:
+		return max(op.Version(), core.VersionOfBacklogs)
 	}
 	return op.Version()
+}
+
+// largestCapacity returns the largest channel capacity that an op specifies.
+func largestCapacity(op *machine.Op) (largest int64) {
+	switch {
+	case op.Type == machine.OpSendAll:
+		largest = op.Batch.Capacity
+	case op.On.Kind == core.Channel && op.Type != machine.OpRedrive:
+		largest = op.N
+	}
+	for i := range op.Wait.Arms {
+		if a := &op.Wait.Arms[i]; a.On.Kind == core.Channel {
+			largest = max(largest, a.Limit)
+		}
+	}
+	return largest
 }
 
 // invalidOp returns an op that consumes its seq and is rejected as INVALID. The op is a resize without an object.

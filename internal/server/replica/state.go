@@ -121,6 +121,13 @@ func (r *Replica) Ledger() *quota.Ledger {
 	return r.machine.Ledger()
 }
 
+// ChannelLimit returns the size that the cluster has room for in one channel, or 0 if no leader has set it.
+func (r *Replica) ChannelLimit() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.machine.ChannelLimit()
+}
+
 // Size returns the size of the state after the last entry.
 func (r *Replica) Size() machine.Size {
 	r.mu.Lock()

@@ -88,21 +88,23 @@ func (c *QueueCache) Metrics(read func() iter.Seq[channel.Queue]) *telemetry.Que
 
 func queueMetrics(queues iter.Seq[channel.Queue], now time.Time) *telemetry.Queues {
 	out := &telemetry.Queues{}
-	var byDepth, byShare, byAge, byDeadLetters ranking[telemetry.Queue]
+	var byDepth, byShare, byAge, byStall, byDeadLetters ranking[telemetry.Queue]
 	for c := range queues {
-		q := telemetry.Queue{Channel: c.Name, Depth: c.Elements + c.DeadLetters, DeadLetters: c.DeadLetters}
-		q.Utilization = max(float64(q.Depth)/float64(max(c.Capacity, 1)), float64(c.Bytes)/channel.MaxBytes)
-		if c.Oldest != 0 {
-			q.OldestAge = max(0, now.Sub(time.UnixMilli(c.Oldest))) // the clock of an earlier leader may have been ahead
+		q := telemetry.Queue{Channel: c.Name, Depth: c.Len(), Running: c.Running, DeadLetters: c.DeadLetters + c.SetAside}
+		q.Utilization = max(float64(q.Depth)/float64(max(c.Capacity, 1)), float64(c.Size)/float64(max(c.SizeLimit, 1)))
+		if c.OldestReady != 0 {
+			q.OldestAge = max(0, now.Sub(time.UnixMilli(c.OldestReady))) // the clock of an earlier leader may have been ahead
+			q.Stalled = max(0, now.Sub(time.UnixMilli(c.StalledSince())))
 		}
 		out.Depth += q.Depth
 		out.DeadLetters += q.DeadLetters
 		byDepth = byDepth.with(q, float64(q.Depth))
 		byShare = byShare.with(q, q.Utilization)
 		byAge = byAge.with(q, q.OldestAge.Seconds())
+		byStall = byStall.with(q, q.Stalled.Seconds())
 		byDeadLetters = byDeadLetters.with(q, float64(q.DeadLetters))
 	}
-	for _, s := range slices.Concat(byDepth, byShare, byAge, byDeadLetters) {
+	for _, s := range slices.Concat(byDepth, byShare, byAge, byStall, byDeadLetters) {
 		if !slices.Contains(out.Worst, s.item) {
 			out.Worst = append(out.Worst, s.item)
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
@@ -55,6 +56,7 @@ func (m Monitor) Run(ctx context.Context) {
 		pause, cancel := context.WithTimeout(ctx, Interval)
 		if l.HasReserve() {
 			m.proposeQuotas(ctx, l)
+			m.proposeChannelLimit(ctx)
 			<-pause.Done()
 		} else {
 			m.Replica.AwaitVersion(pause, core.VersionOfQuotas)
@@ -92,6 +94,21 @@ func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
 		})
 	}
 	proposals.Wait()
+}
+
+// proposeChannelLimit proposes the size limit of channels if the nodes' capacity has changed (rule E7). It ignores
+// small changes, because free disk space changes constantly.
+func (m Monitor) proposeChannelLimit(ctx context.Context) {
+	limit, current := channel.Share(quota.ChannelBytes.Max()), m.Replica.ChannelLimit()
+	for _, u := range m.Capacity.Usages() {
+		if u.Resource != capacity.SmallestDisk && u.Resource != capacity.EtcdDatabase {
+			limit = min(limit, max(channel.Share(u.Bytes), channel.MinSizeLimit))
+		}
+	}
+	if max(limit-current, current-limit) > current/20 && m.Replica.State().Version >= core.VersionOfBacklogs {
+		command := &machine.SetChannelLimit{Size: limit}
+		_, _, _ = m.Log.ProposeWeighted(ctx, machine.AppendCommand(nil, command), machine.Weight(command))
+	}
 }
 
 // resultLimit returns the cluster's limit on quota.ResultBytes, which is derived from the nodes' capacity (rule Q6).
