@@ -58,6 +58,7 @@ func (t *Table) takeFirst(c channel, fresh bool) (position, element) {
 		panic("channel: the channel has fewer elements than it counts")
 	}
 	e, _ := t.buffered.Delete(at)
+	at.failed = at.failed || t.tracksJobs && e.attempts > 0 // it failed before the upgrade to core.VersionOfJobs
 	return at, e
 }
 

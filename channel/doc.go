@@ -97,16 +97,18 @@
 //
 //   - An element is fresh until an attempt fails, even one that does not count. A worker that is
 //     backing off receives with [core.Arm.Fresh]. Such a receive gets the first fresh element, and is
-//     queued behind all other receivers. It gets nothing if the policy allows only one attempt.
+//     queued behind all other receivers. It gets nothing if the policy allows only one attempt. An
+//     element that failed before the upgrade passes as fresh until its next delivery.
 //   - If an element fails after such a receive, it moves behind the others of its priority.
 //   - A delivery is not counted as an attempt if its session had not been renewed for half of its
 //     TTL, and is then lost without another renewal. Clients renew every third of the TTL. When the
-//     first session of a dead host expires, its other sessions are therefore past that point, and the
-//     failure costs a job at most one attempt. A job that crashes its workers still runs out of
-//     attempts, because they are healthy when they receive it.
+//     first session of a dead host expires, its other sessions with that TTL are therefore past that
+//     point, and the failure costs a job at most one attempt. A job that crashes its workers still runs
+//     out of attempts, because they are healthy when they receive it.
 //   - Each channel records its latest failure, and when a receiver last finished an element.
 //   - If the leader finds no room for a failure's reason, the dead letter does not store it. The channel
 //     still records at least its beginning.
-//   - An element keeps its ID while it stays in its channel, and an operator can remove it by that ID.
-//     A running element is removed when its attempt ends.
+//   - An element keeps its ID until it leaves its channel or becomes a dead letter, and an operator can
+//     remove it by that ID. A running element is removed when its attempt ends.
+//   - Dead letters that have failed in their dead-letter channel are listed and redriven first.
 package channel

@@ -32,8 +32,8 @@ func (t *Table) TrackJobs() { t.tracksJobs = true }
 // Fail ends the hold that an arm acquired, and reports whether its element became a dead letter. Such an
 // element is set aside for MoveDeadLetters. Any other element is delayed by its backoff.
 //
-// Without a backoff, the element keeps its position after its first failure. After later ones, it moves to the
-// back of the buffer regardless of its priority, so that it cannot block the others.
+// Without a backoff, the element keeps its position after its first failure, unless the arm has Fresh set. After
+// later ones, it moves to the back of the buffer regardless of its priority, so that it cannot block the others.
 func (t *Table) Fail(id core.ID, a core.Arm, how Attempt) (dead bool) {
 	c, d := t.takeDelivery(id, a.On)
 	attempt, counts := d.attempts, !how.OverLimit || how.Permanent

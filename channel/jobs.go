@@ -31,7 +31,7 @@ type Cursor struct {
 // A Job describes an element.
 type Job struct {
 	Cursor
-	ID       ElementID // does not change while the element stays in its channel
+	ID       ElementID // does not change until the element leaves its channel or becomes a dead letter
 	Value    string
 	Priority int32
 	Attempts int64 // includes the running attempt

@@ -48,12 +48,10 @@ func (m *Machine) returnElement(id core.ID, a core.Arm, why Ending, how attempt)
 // wasUnresponsive reports whether a session that is being lost had already stopped renewing its lease when it
 // was given an element at the given time (rule E15).
 func (m *Machine) wasUnresponsive(s core.SessionID, why Ending, delivered core.Clock) bool {
-	if m.version < core.VersionOfJobs || why != EndExpired && why != EndReplaced {
-		return false
-	}
 	l, _ := m.sessions.Lease(s)
 	st, _ := m.sessions.State(s)
-	return int64(delivered-st.RenewedAt) > l.TTL/2
+	lost := why == EndExpired || why == EndReplaced || why == EndDelayOver && st.Ended
+	return m.version >= core.VersionOfJobs && lost && int64(delivered-st.RenewedAt) > l.TTL/2
 }
 
 // defaultReason returns the failure reason to record in a dead letter if the receiver gave no reason.

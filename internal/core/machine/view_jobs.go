@@ -29,13 +29,18 @@ func (v view) Queue(on core.Object) Queue {
 		h, _ := v.m.sessions.Hold(id)
 		q.LongestRunning = max(q.LongestRunning, int64(v.m.clock-h.Since))
 	}
-	arms := v.m.queues.NumArmsOn(on)
+	var lastID core.ID
+	var lastSide core.Side
 	for id, arm := range v.m.queues.Arms(on) {
-		if arms--; arms < 0 {
+		w, _ := v.m.queues.Get(id)
+		a := &w.Arms[arm]
+		if a.On != on {
 			break
 		}
-		w, _ := v.m.queues.Get(id)
-		if w.Arms[arm].Side == core.SideSend {
+		if id == lastID && a.Side == lastSide { // another arm of the same select
+			continue
+		}
+		if lastID, lastSide = id, a.Side; a.Side == core.SideSend {
 			q.Senders++
 		} else if q.Receivers++; w.Place(arm).Priority == math.MinInt32 {
 			q.BackingOff++
