@@ -1,6 +1,7 @@
 package channel_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -15,9 +16,13 @@ import (
 type comparison struct {
 	table channel.Table
 	model model
+
+	tracksJobs bool // as from state machine version 12
 }
 
-func (c *comparison) copy() comparison { return comparison{c.table.Copy(), c.model.clone()} }
+func (c *comparison) copy() comparison {
+	return comparison{c.table.Copy(), c.model.clone(), c.tracksJobs}
+}
 
 // situations counts how often the random operations have led to each situation.
 type situations map[string]int
@@ -32,7 +37,8 @@ func requiredSituations() []string {
 		"received before a lower priority", "acknowledged", "delete refused", "deleted with elements", "tidied",
 		"not tidied", "close creates channel", "restored with deliveries", "resized", "more elements than capacity",
 		"other capacity accepted after resize", "resized channel kept without elements", "returned to the end",
-		"returned behind a lower priority",
+		"returned behind a lower priority", "skipped a failed element", "removed in state 0", "removed in state 1", "removed in state 2",
+		"removed element dropped",
 	}
 }
 
@@ -61,17 +67,23 @@ func FuzzTable(f *testing.F) {
 }
 
 func checkTable(t *rapid.T, seen situations) {
-	c := comparison{table: channel.NewTable()}
+	c := comparison{table: channel.NewTable(), tracksJobs: rapid.IntRange(0, 3).Draw(t, "version") < 3}
+	if c.tracksJobs {
+		c.table.TrackJobs()
+	}
 	copied := c.copy()
 	lastID := 0
 	request := func(t *rapid.T) {
 		lastID += 2 // the second id is for the peer of a rendezvous
-		c.request(t, seen, drawArm(t, lastID), lastID)
+		a := drawArm(t, lastID)
+		a.Fresh = c.tracksJobs && a.Ack && rapid.Bool().Draw(t, "fresh")
+		c.request(t, seen, a, lastID)
 	}
 	t.Repeat(map[string]func(*rapid.T){ // the first in the alphabet are drawn most often
 		"call": request, "call again": request, "call once more": request,
 		"end hold": func(t *rapid.T) { c.endHold(t, seen) },
 		"close":    func(t *rapid.T) { c.close(t, seen, drawArm(t, 0)) },
+		"remove":   func(t *rapid.T) { c.removeJob(t, seen) },
 		"resize": func(t *rapid.T) {
 			c.resize(t, seen, drawArm(t, 0).On, rapid.Int64Range(0, 6).Draw(t, "new capacity"))
 		},
@@ -96,24 +108,28 @@ func checkTable(t *rapid.T, seen situations) {
 		},
 		"copy":               func(*rapid.T) { copied = c.copy() },
 		"exchange with copy": func(*rapid.T) { c, copied = copied, c },
-		"restore": func(t *rapid.T) {
-			restored, err := restore(saved(t, &c.table))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if restored.Sum() != c.table.Sum() {
-				t.Fatal("the restored Table has another hash")
-			}
-			c.table = restored
-			if len(c.model.holds()) > 0 {
-				seen["restored with deliveries"]++
-			}
-		},
+		"restore":            func(t *rapid.T) { c.restore(t, seen) },
 		"": func(t *rapid.T) {
 			c.compare(t)
 			copied.compare(t)
 		},
 	})
+}
+
+func (c *comparison) restore(t *rapid.T, seen situations) {
+	restored, err := restore(saved(t, c.table.Save))
+	if err := errors.Join(err, restored.RestoreFormat10(taking(saved(t, c.table.SaveFormat10)))); err != nil {
+		t.Fatal(err)
+	}
+	if restored.Sum() != c.table.Sum() {
+		t.Fatal("the restored Table has another hash")
+	}
+	if c.table = restored; c.tracksJobs {
+		c.table.TrackJobs()
+	}
+	if len(c.model.holds()) > 0 {
+		seen["restored with deliveries"]++
+	}
 }
 
 // drawArm draws an arm. Most arms for a channel name the same capacity, so that they fit.
@@ -195,8 +211,10 @@ func (c *comparison) rendezvous(t *rapid.T, seen situations, a core.Arm, n int) 
 
 func (c *comparison) commit(t *rapid.T, seen situations, id core.ID, a core.Arm, priority int32, peer *core.Arm) {
 	if ch := c.model.find(a.On); a.Side == core.SideRecv && peer == nil {
-		i := ch.next()
+		i := ch.next(a)
 		switch {
+		case i != ch.next(core.Arm{}):
+			seen["skipped a failed element"]++
 		case i > 0 && ch.elements[i].priority > ch.elements[0].priority:
 			seen["received before a lower priority"]++
 		case i >= 0 && i < len(ch.elements)-1 && ch.elements[i].attempts > 0:
@@ -224,22 +242,30 @@ func (c *comparison) endHold(t *rapid.T, seen situations) {
 		return
 	}
 	h := rapid.SampledFrom(holds).Draw(t, "hold")
-	switch rapid.IntRange(0, 3).Draw(t, "how") {
-	case 0:
+	ch := c.model.find(h.obj)
+	e := ch.elements[ch.heldBy(h.id)]
+	switch how := rapid.IntRange(0, 4).Draw(t, "how"); {
+	case how > 0 && c.table.DropRemoved(h.id, h.obj) != e.removed:
+		t.Fatalf("DropRemoved is wrong about %+v", e)
+	case how > 0 && e.removed:
+		c.model.ack(h.id, h.obj)
+		seen["removed element dropped"]++
+	case how == 0:
 		c.table.Ack(h.id, h.obj)
 		c.model.ack(h.id, h.obj)
 		seen["acknowledged"]++
-	case 1, 2:
-		ch := c.model.find(h.obj)
-		if e, next := ch.elements[ch.heldBy(h.id)], ch.next(); e.attempts > 1 && next >= 0 {
+	case how < 4:
+		if next := ch.next(core.Arm{}); e.attempts > 1 && next >= 0 {
 			seen["returned to the end"]++
 			if e.priority > ch.elements[next].priority {
 				seen["returned behind a lower priority"]++
 			}
 		}
-		c.table.GiveBack(h.id, h.obj)
-		c.model.giveBack(h.id, h.obj)
-	default:
+		a := recvAck(h.obj.Name, core.AnyCapacity)
+		a.Fresh = c.tracksJobs && rapid.Bool().Draw(t, "fresh")
+		c.table.Fail(h.id, a, channel.Attempt{Reason: e.value, OverLimit: how == 3})
+		c.model.fail(h.id, a, how == 3, c.tracksJobs)
+	case !c.tracksJobs: // only the earliest versions use Release
 		c.table.Release(h.id, recvAck(h.obj.Name, core.AnyCapacity), 1)
 		c.model.release(h.id, h.obj)
 	}
@@ -316,6 +342,7 @@ func (c *comparison) compare(t *rapid.T) {
 			t.Fatalf("the traits of %s are %+v (%v), want %+v (%v)", name, got, ok, want, exists)
 		}
 		c.compareHolders(t, object(name))
+		c.compareJobs(t, object(name))
 	}
 	for _, from := range []core.Object{{}, object("a"), object("a\x00"), object("b"), object("d"), {Kind: core.Channel + 1}} {
 		got, ok := tab.First(from)
@@ -361,7 +388,7 @@ func (c *comparison) receiveAll(t *rapid.T) {
 		c.model.release(h.id, h.obj)
 	}
 	for _, ch := range c.model {
-		for a := recvAck(ch.obj.Name, core.AnyCapacity); ch.next() >= 0; {
+		for a := recvAck(ch.obj.Name, core.AnyCapacity); ch.next(a) >= 0; {
 			if got, want := c.table.Commit(id(1), a, 0, nil), c.model.commit(id(1), a, 0, nil); got != want {
 				t.Fatalf("the next element of %v is %+v, want %+v", ch.obj, got, want)
 			}

@@ -26,6 +26,8 @@ type snapshot struct {
 	attempts                 int64  // of the element that is held
 	value                    string // of both elements
 	holder                   core.ID
+	heldID                   uint64 // ID of the element that is held; 0 if that is its send number
+	bufferedFlags            int64  // added to the priority of the buffered element
 
 	secondChannel bool // there is a channel "d" with the same number
 	heldIsStored  bool // the element that is held is buffered as well
@@ -40,17 +42,28 @@ func validSnapshot() snapshot {
 
 func (s snapshot) restore(t *testing.T) channel.Table {
 	t.Helper()
+	tab, err := restore(s.records())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tab
+}
+
+func (s snapshot) records() [][]byte {
 	channelRecord := func(name string) []byte {
 		b := wire.AppendInt(wire.AppendUint(object(name).Append(nil), s.number), s.capacity)
 		b = wire.AppendUint(wire.AppendBool(wire.AppendString(b, "json"), false), s.lastSend)
 		return wire.AppendInt(wire.AppendInt(wire.AppendInt(b, s.buffered), s.unacked), s.bytes)
 	}
 	bufferedRecord := func(sendNumber uint64, attempts int64) []byte {
-		b := wire.AppendUint(wire.AppendInt(wire.AppendUint(nil, s.elementsOf), int32(0)), sendNumber)
+		b := wire.AppendUint(wire.AppendInt(wire.AppendUint(nil, s.elementsOf), s.bufferedFlags), sendNumber)
 		return wire.AppendString(wire.AppendInt(b, attempts), s.value)
 	}
 	held := s.holder.Append(wire.AppendUint(nil, s.elementsOf))
 	held = wire.AppendUint(wire.AppendInt(held, int32(0)), s.heldSend)
+	if s.heldID != 0 {
+		held = wire.AppendUint(wire.AppendInt(held, int64(-2)), s.heldID)
+	}
 	held = wire.AppendString(wire.AppendInt(held, s.attempts), s.value)
 
 	channels, elements := [][]byte{channelRecord("c")}, [][]byte{bufferedRecord(s.bufferedSend, 0)}
@@ -61,14 +74,10 @@ func (s snapshot) restore(t *testing.T) channel.Table {
 		elements = append([][]byte{bufferedRecord(s.heldSend, 1)}, elements...)
 	}
 	count := func(records [][]byte) []byte { return wire.AppendUint(nil, uint64(len(records))) }
-	tab, err := restore(slices.Concat(
+	return slices.Concat(
 		[][]byte{wire.AppendUint(nil, s.lastNumber), count(channels)}, channels, [][]byte{count(elements)}, elements,
 		[][]byte{{1}, held},
-	))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tab
+	)
 }
 
 func TestCheckFindsDamage(t *testing.T) {
@@ -92,6 +101,9 @@ func TestCheckFindsDamage(t *testing.T) {
 		"element held and buffered": {func(s *snapshot) {
 			s.heldIsStored, s.buffered, s.bytes, s.capacity = true, 2, 6, 3
 		}, "J6: element 8 of {channel c} is in two places"},
+		"an earlier ID":           {func(s *snapshot) { s.heldID = 3 }, ""},
+		"ID of another element":   {func(s *snapshot) { s.heldID = s.bufferedSend }, "J6: element 8 of {channel c} is in two places"},
+		"ID above its number":     {func(s *snapshot) { s.heldID = 10 }, "J6: element 8 of {channel c} has the later ID 10"},
 		"held without an attempt": {func(s *snapshot) { s.attempts = 0 }, "J6: element 8 of {channel c} has 2 bytes and 0 attempts"},
 		"too long element": {func(s *snapshot) {
 			s.value = strings.Repeat("x", channel.MaxElement+1)
@@ -115,6 +127,27 @@ func TestCheckFindsDamage(t *testing.T) {
 	}
 }
 
+func TestCheckFindsFailureOfMissingChannel(t *testing.T) {
+	tab, failure := channel.NewTable(), channel.Failure{Reason: "why"}.Append(object("gone").Append(nil))
+	if err := tab.RestoreFormat10(taking([][]byte{{0}, {1}, failure})); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(tab.Check(nil, 0)...); err == nil || !strings.Contains(err.Error(), "J10: {channel gone} has a latest failure") {
+		t.Errorf("Check found %v", err)
+	}
+}
+
+// A buffered element can be marked as failed, but not as removed.
+func TestRestoreRefusesUnknownFlags(t *testing.T) {
+	for flags, want := range map[int64]error{1 << 32: nil, 1 << 33: wire.ErrCorrupt, 1 << 34: wire.ErrCorrupt, -1 << 32: wire.ErrCorrupt} {
+		s := validSnapshot()
+		s.bufferedFlags = flags
+		if _, err := restore(s.records()); !errors.Is(err, want) {
+			t.Errorf("with the flags %#x, Restore returned %v, want %v", flags, err, want)
+		}
+	}
+}
+
 // A channel that counts an element too many must not take one of another channel.
 func TestReceiveOfMissingElementPanics(t *testing.T) {
 	s := validSnapshot()
@@ -131,7 +164,7 @@ func TestReceiveOfMissingElementPanics(t *testing.T) {
 func TestSaveReturnsErrorOfEachRecord(t *testing.T) {
 	tab := validSnapshot().restore(t)
 	errWrite := errors.New("write failed")
-	for i := range saved(t, &tab) {
+	for i := range saved(t, tab.Save) {
 		n := 0
 		err := tab.Save(func([]byte) error {
 			if n++; n == i+1 {
@@ -147,7 +180,7 @@ func TestSaveReturnsErrorOfEachRecord(t *testing.T) {
 
 func TestRestoreRefusesDamagedRecords(t *testing.T) {
 	tab := validSnapshot().restore(t)
-	records := saved(t, &tab)
+	records := saved(t, tab.Save)
 	errRead := errors.New("read failed")
 	for i := range records {
 		for name, c := range map[string]struct {
@@ -177,9 +210,9 @@ func TestRestoreRefusesDamagedRecords(t *testing.T) {
 	}
 }
 
-// saved returns the records that Save emits.
-func saved(t interface{ Fatal(...any) }, tab *channel.Table) (records [][]byte) {
-	err := tab.Save(func(b []byte) error {
+// saved returns the records that a method emits.
+func saved(t interface{ Fatal(...any) }, save func(emit func([]byte) error) error) (records [][]byte) {
+	err := save(func(b []byte) error {
 		records = append(records, slices.Clone(b))
 		return nil
 	})
@@ -191,10 +224,14 @@ func saved(t interface{ Fatal(...any) }, tab *channel.Table) (records [][]byte) 
 
 func restore(records [][]byte) (channel.Table, error) {
 	tab := channel.NewTable()
-	err := tab.Restore(func() (*wire.Decoder, error) {
+	err := tab.Restore(taking(records))
+	return tab, err
+}
+
+func taking(records [][]byte) func() (*wire.Decoder, error) {
+	return func() (*wire.Decoder, error) {
 		d := wire.NewDecoder(records[0])
 		records = records[1:]
 		return d, nil
-	})
-	return tab, err
+	}
 }

@@ -17,7 +17,7 @@ import (
 // isResult reports whether a line of the model is the result of a command and not an event.
 func isResult(s string) bool {
 	word, _, _ := strings.Cut(s, " ")
-	return slices.Contains([]string{"renew", "revoke", "sessions", "opened", "called", "object", "list", "read"}, word)
+	return slices.Contains([]string{"renew", "revoke", "sessions", "opened", "called", "object", "list", "read", "removed"}, word)
 }
 
 func formatResult(c machine.Command, r any) (out []string) {
@@ -32,6 +32,8 @@ func formatResult(c machine.Command, r any) (out []string) {
 		}[r.(core.Code)]))
 	case *machine.RevokeHold:
 		out = append(out, fmt.Sprintf("revoke hold %+v", r))
+	case *machine.RemoveJob:
+		out = append(out, fmt.Sprintf("removed %d", r))
 	case *machine.Sessions:
 		out = append(out, fmt.Sprintf("sessions %+v", r))
 	case *machine.Open:

@@ -143,7 +143,7 @@ func recvAny(name string) machine.Op {
 }
 
 func sendTo(name, value string) machine.Op {
-	return waitOn(core.Arm{On: channel.Named(name), Side: core.SideSend, N: 1, Limit: core.MaxCapacity, Value: value})
+	return waitOn(core.Arm{On: channel.Named(name), Side: core.SideSend, N: 1, Limit: core.DefaultCapacity, Value: value})
 }
 
 func resizeTo(on core.Object, n int) machine.Op {
@@ -151,7 +151,7 @@ func resizeTo(on core.Object, n int) machine.Op {
 }
 
 func deadLettersTo(name, dead string) machine.Op {
-	return machine.Op{Type: machine.OpSetPolicy, On: channel.Named(name), N: core.MaxCapacity, Policy: &core.RetryPolicy{MaxAttempts: 1, DeadLetter: dead}}
+	return machine.Op{Type: machine.OpSetPolicy, On: channel.Named(name), N: core.DefaultCapacity, Policy: &core.RetryPolicy{MaxAttempts: 1, DeadLetter: dead}}
 }
 
 // tenants fills a semaphore with 100 holders and about n waiters, beside an unrelated nested wait. It returns
@@ -201,7 +201,7 @@ func (b *builder) setAside(n int, value string, block func(s core.SessionID, dea
 	for i := range n {
 		b.do(first+core.SessionID(i), machine.Op{Type: machine.OpLeave})
 	}
-	return repeat(s, resizeTo(dead, core.MaxCapacity))
+	return repeat(s, resizeTo(dead, core.DefaultCapacity))
 }
 
 // fillBytes fills a channel but for a kilobyte.

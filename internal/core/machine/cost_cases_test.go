@@ -100,7 +100,7 @@ func queueCases() []costlyCase {
 			})
 		}},
 		{"redrive", func(b *builder, n int) load {
-			b.times(min(n, core.MaxCapacity), sendTo("foreign", ""))
+			b.times(min(n, core.DefaultCapacity), sendTo("foreign", ""))
 			s := b.session()
 			b.do(s, deadLettersTo("work", "foreign"))
 			return repeat(s, machine.Op{Type: machine.OpRedrive, On: channel.Named("work"), Value: "foreign", N: 1})

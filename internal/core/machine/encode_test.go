@@ -24,7 +24,7 @@ import (
 func sampleCommands() []machine.Command {
 	return slices.Concat(sessionCommands(), latchCommands(), channelCommands(), condCommands(), restoreSampleCommands(), versionCommands(), refuseCommands(),
 		[]machine.Command{&machine.WallTime{Now: restoreTime}}, version6Commands(), keyCommands(), revokeCommands(), quotaCommands(),
-		exactCleanupCommands(), batchAndNotifyCommands())
+		exactCleanupCommands(), batchAndNotifyCommands(), jobCommands())
 }
 
 func refuseCommands() []machine.Command {

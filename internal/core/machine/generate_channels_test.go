@@ -33,7 +33,7 @@ func (h *history) drawChannelArm() core.Arm {
 	case 4:
 		a.Value = "v"
 	case 5:
-		a.Limit = []int64{-2, 65537}[h.intn(2)]
+		a.Limit = oneOf[int64](h, -2, 65537, 1<<20+1)
 	case 6:
 		a.On.Name = ""
 	case 7:
@@ -80,7 +80,7 @@ func (h *history) drawChannelOp(s core.SessionID, seq, target core.Seq) machine.
 	case n < 14:
 		op.Type = machine.OpClose
 		if op.N, op.Codec = h.drawChannelProperties(op.On); h.intn(30) == 0 {
-			op.N = []int64{-2, 65537}[h.intn(2)]
+			op.N = oneOf[int64](h, -2, 65537, 1<<20+1)
 		}
 		if h.intn(30) == 0 {
 			op.On.Kind = core.Lock

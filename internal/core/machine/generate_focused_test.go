@@ -24,6 +24,7 @@ const (
 	onKeys        // needs version 7
 	onRevocations // needs version 8
 	onQuotas      // and idle timeouts, which need version 9
+	onJobs        // failing and removed jobs, which need version 12
 )
 
 // oneOf returns one of the values.
@@ -53,6 +54,8 @@ func (h *history) drawFocusedOp(s core.SessionID) machine.Op {
 		f = oneOf(h, onLimiters, onSemaphores, onRetries, onRetries, onTimes, onKeys, onQuotas, onQuotas, onQuotas)
 	case onRevocations:
 		f = oneOf(h, onSemaphores, onRetries, onTimes, onKeys)
+	case onJobs:
+		return h.drawJobOp(s)
 	}
 	switch {
 	case h.intn(7) == 0:

@@ -20,6 +20,7 @@ func TestQuotasAgainstModel(t *testing.T) {
 		"over the cluster limit, reserve left true", "over the cluster limit, reserve left false", "a small client used the reserve",
 		"an administrator's session in a full cluster", "replaced a session at the quota", "replaced a record in a full cluster",
 		"proceeded at the quota for waits", "a select skipped an arm over its quota", "completed over the quota", "no quota for a place",
+		"within the overdraft of waits", "over the overdraft of waits",
 
 		"refused before version 9", "an invalid idle timeout",
 		"idle timeout restarted by a wait", "idle timeout restarted by a release", "idle timeout restarted by a map op",

@@ -63,6 +63,8 @@ func (h *history) run(entries int) {
 		h.apply(0, &machine.Upgrade{Version: machine.Version})
 	case h.focus == onQuotas:
 		h.apply(0, &machine.Upgrade{Version: oneOf[uint64](h, 8, 9, 9, 9)})
+	case h.focus == onJobs:
+		h.apply(0, &machine.Upgrade{Version: 11})
 	case h.focus == onKeys:
 		h.apply(0, &machine.Upgrade{Version: 6})
 	case h.focus != 0:
@@ -112,6 +114,9 @@ func (h *history) step() {
 	}
 	if h.focus == onRevocations && h.intn(3) == 0 {
 		commands = slices.Insert(commands, h.intn(len(commands)+1), h.drawRevokeHold())
+	}
+	if h.focus == onJobs && h.intn(5) == 0 {
+		commands = slices.Insert(commands, h.intn(len(commands)+1), h.drawJobCommand())
 	}
 	if h.focus != 0 && h.intn(30) == 0 {
 		commands = slices.Insert(commands, h.intn(len(commands)+1), machine.Command(&machine.Upgrade{Version: machine.Version}))
@@ -165,6 +170,7 @@ func (h *history) apply(increment int64, commands ...machine.Command) {
 		h.compareChanges(changes)
 		h.comparePlaces()
 		h.compareUsage()
+		h.compareQueues()
 	}
 	if err := h.machine.Check(); err != nil {
 		h.tb.Fatalf("entry %d: %v", h.index, err)

@@ -26,7 +26,7 @@ func (m *model) admit(w *machine.Wait) (r modelResult, overQuota []int) {
 		}
 	}
 	if m.version < 10 && !w.Try {
-		if limit := m.lacksForWaiter(!w.Lineage.Empty()); limit != 0 {
+		if limit := m.lacksForWaiter(w.Arms, !w.Lineage.Empty()); limit != 0 {
 			return overLimit(limit), nil
 		}
 	}

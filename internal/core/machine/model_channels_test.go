@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
@@ -21,6 +22,8 @@ type modelChan struct {
 	policy   core.RetryPolicy
 	elements []*modelElement
 	owner    quota.Client
+	failure  channel.Failure
+	finished int64
 }
 
 type modelElement struct {
@@ -32,6 +35,10 @@ type modelElement struct {
 	aside    bool
 	dead     *core.DeadLetter
 	owner    quota.Client
+	failed   bool
+	removed  bool              // by an operator, while it was held
+	since    int64             // wall-clock time
+	id       channel.ElementID // as the machine has listed it; zero until then
 }
 
 func isChan(k core.Kind) bool { return k == core.Channel }
@@ -45,10 +52,13 @@ func (m *model) findChannel(on core.Object) *modelChan {
 	return nil
 }
 
-// next returns the index of the element that is received next, or -1.
-func (ch *modelChan) next() int {
+// next returns the index of the element that an arm would receive, or -1.
+func (ch *modelChan) next(a core.Arm) int {
 	best := -1
 	for i, e := range ch.elements {
+		if a.Fresh && (e.failed || ch.policy.MaxAttempts == 1) {
+			continue
+		}
 		if e.buffered() && (best < 0 || e.prio > ch.elements[best].prio) {
 			best = i
 		}
@@ -85,8 +95,8 @@ func (m *model) admitChan(commit core.Commit, a core.Arm) (core.Code, int64) {
 		a.Side == core.SideSend && a.Ack, a.Side == core.SideRecv && a.Value != "":
 		m.reached["a channel's arm refused"]++
 		return core.Invalid, 1
-	case a.Limit < -1 || a.Limit > 65536:
-		return core.Invalid, 65536
+	case a.Limit < -1 || a.Limit > m.maxCapacity():
+		return core.Invalid, m.maxCapacity()
 	case a.After < 0:
 		return core.Invalid, year
 	case len(a.Value) > 65536:
@@ -170,7 +180,7 @@ func (m *model) queueOfSide(on core.Object, side core.Side) (q []*modelCall) {
 			q = append(q, c)
 		}
 	}
-	slices.SortFunc(q, before)
+	slices.SortFunc(q, func(a, b *modelCall) int { return beforeAt(on, a, b) })
 	return q
 }
 
@@ -203,13 +213,15 @@ func (m *model) chanReady(c *modelCall, a core.Arm) bool {
 		}
 	case a.Side == core.SideSend && ch.full():
 		return false
-	case a.Side == core.SideRecv && ch.next() < 0:
+	case a.Side == core.SideRecv && ch.next(a) < 0:
+		m.reachedIf(len(ch.buffer()) > 0, fmt.Sprintf("nothing fresh, one attempt %v", ch.policy.MaxAttempts == 1))
 		return false
 	}
 	for _, o := range m.queueOfSide(a.On, a.Side) {
-		if o != c && o != meets && before(o, c) < 0 {
+		if o != c && o != meets && beforeAt(a.On, o, c) < 0 {
 			return false
 		}
+		m.reachedIf(o != c && before(o, c) < 0 && o.wantsFresh(), "overtook a receive of fresh elements")
 	}
 	if meets != nil && slices.Contains(m.queueOfSide(a.On, a.Side), meets) && before(meets, c) < 0 {
 		m.reached["overtook the call that it met"]++
@@ -224,7 +236,7 @@ func (m *model) commitChannelArm(c *modelCall, arm int) bool {
 		return false
 	}
 	ch := m.findChannel(a.On)
-	switch i := ch.next(); {
+	switch i := ch.next(a); {
 	case ch.closed && (a.Side == core.SideSend || ch.drained()):
 		m.reachedWait(fmt.Sprintf("closed, side %d", a.Side), waited, len(c.arms) > 1)
 		c.state = closed
@@ -233,17 +245,17 @@ func (m *model) commitChannelArm(c *modelCall, arm int) bool {
 		m.rendezvous(c, arm)
 	case a.Side == core.SideSend:
 		m.reachedWait("sent", waited, len(c.arms) > 1)
-		ch.elements = append(ch.elements, &modelElement{prio: c.prio, value: a.Value, owner: c.s.client})
-		if a.After > 0 {
-			ch.elements[len(ch.elements)-1].due = m.clock + a.After
-		}
+		m.addElement(ch, c, a)
 		m.finish(c, arm, "")
 	case a.Ack:
 		m.reachedWait("delivered", waited, len(c.arms) > 1)
 		e := ch.elements[i]
 		if e.attempts++; e.attempts > 1 {
 			m.reached["delivered again"]++
+			m.reachedIf(a.Fresh, "fresh after a failure before the upgrade")
+			e.failed = m.version >= 12
 		}
+		m.reachedIf(i != ch.next(core.Arm{}), "skipped a failed element")
 		m.countOrder(ch, i)
 		e.holder = c
 		m.keepArm(c, arm)
@@ -255,10 +267,20 @@ func (m *model) commitChannelArm(c *modelCall, arm int) bool {
 			m.reached["received a returned element"]++
 		}
 		ch.elements = slices.Delete(ch.elements, i, i+1)
+		m.recordProgress(ch)
 		m.reachedUnary(c.s, "unary received")
 		m.finish(c, arm, e.value)
 	}
 	return true
+}
+
+// addElement appends the element that a call sends.
+func (m *model) addElement(ch *modelChan, c *modelCall, a core.Arm) {
+	e := &modelElement{prio: c.prio, value: a.Value, owner: c.s.client, since: m.wallTime()}
+	if a.After > 0 {
+		e.due, e.since = m.clock+a.After, 0
+	}
+	ch.elements = append(ch.elements, e)
 }
 
 func (m *model) countOrder(ch *modelChan, i int) {
@@ -357,8 +379,8 @@ func (m *model) closeChan(s *modelSession, op *machine.Op) {
 	case !isChan(op.On.Kind):
 		refused(core.Invalid, 1)
 		return
-	case op.N < -1 || op.N > 65536:
-		refused(core.Invalid, 65536)
+	case op.N < -1 || op.N > m.maxCapacity():
+		refused(core.Invalid, m.maxCapacity())
 		return
 	case code != 0:
 		m.reached["close with other properties"]++
@@ -396,8 +418,8 @@ func (m *model) resizeChan(s *modelSession, op *machine.Op) {
 	case op.On.Name == "":
 		m.answer(s, op.Seq, core.Invalid, 256)
 		return
-	case op.N < 1 || op.N > 65536:
-		m.answer(s, op.Seq, core.Invalid, 65536)
+	case op.N < 1 || op.N > m.maxCapacity():
+		m.answer(s, op.Seq, core.Invalid, m.maxCapacity())
 		return
 	case ch == nil:
 		m.reached["no channel resized"]++

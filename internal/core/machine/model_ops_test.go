@@ -17,6 +17,9 @@ func (m *model) execute(s *modelSession, op *machine.Op) {
 	switch {
 	case m.version < 10 && (op.Type == machine.OpSendAll || slices.ContainsFunc(op.Wait.Arms, func(a core.Arm) bool { return a.Notify })):
 		m.answer(s, op.Seq, core.Invalid, 0)
+	case m.version < 12 && (op.OverLimit || op.OmitReason || slices.ContainsFunc(op.Wait.Arms, isFresh)):
+		m.reached["refused before version 12"]++
+		m.answer(s, op.Seq, core.Invalid, 0)
 	case m.version < 6 && needsVersion6(op):
 		m.reached["refused before version 6"]++
 		m.answer(s, op.Seq, core.Invalid, 0)

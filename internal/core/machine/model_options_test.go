@@ -68,6 +68,10 @@ func (m *model) admitOptions(w *machine.Wait) modelResult {
 			m.reached["an option that does not fit the arms"]++
 			return invalid(0)
 		}
+		if a.Fresh && (len(w.Arms) > 1 || !a.Ack || !isChan(a.On.Kind)) {
+			m.reached["Fresh on an unsuitable arm"]++
+			return invalid(0)
+		}
 	}
 	return modelResult{}
 }

@@ -126,15 +126,20 @@ func (u modelUsage) addObjects(m *model) {
 // exceeded returns the limit that keeps a client's usage from growing by own and the cluster's by
 // total, or the zero Usage.
 func (m *model) exceeded(c quota.Client, r quota.Resource, own, total int) quota.Usage {
+	return m.exceededBeyond(0, c, r, own, total)
+}
+
+// exceededBeyond is like exceeded for a call that has an overdraft.
+func (m *model) exceededBeyond(overdraft int64, c quota.Client, r quota.Resource, own, total int) quota.Usage {
 	cluster := cmp.Or(m.quotas[quota.Cluster].Limits[r], never)
 	limit := cmp.Or(m.quotas[c].Limits[r], cluster-cluster/2)
 	if limit == never/2 {
 		return quota.Usage{}
 	}
 	u := m.usage()
-	ownAfter, free := u[c][r]+int64(own), cluster-u[quota.Cluster][r]-int64(total)
+	ownAfter, free := u[c][r]+int64(own), cluster+overdraft-u[quota.Cluster][r]-int64(total)
 	switch {
-	case own > 0 && ownAfter > limit:
+	case own > 0 && ownAfter > limit+overdraft:
 		m.reached[fmt.Sprint("over the quota for ", r)]++
 		return quota.Usage{Client: c, Resource: r, Used: u[c][r], Limit: limit}
 	case free >= cluster/10, own <= 0:
@@ -198,17 +203,35 @@ func (m *model) rejectedBy(s *modelSession, op *machine.Op, limit int64) bool {
 	return limit != 0
 }
 
-func (m *model) lacksForWaiter(namesHolds bool) int64 {
-	if namesHolds {
-		return m.lacksOne(quota.Waits, quota.NamedHolds)
+// lacksForWaiter checks one more waiting call, and applies the overdraft for jobs (rule Q7).
+func (m *model) lacksForWaiter(arms []core.Arm, namesHolds bool) int64 {
+	jobs := m.jobsOfCaller()
+	if m.version < 12 || slices.ContainsFunc(arms, func(a core.Arm) bool { return a.Ack }) {
+		jobs = 0
 	}
-	return m.lacksOne(quota.Waits)
+	if u := m.exceededBeyond(jobs, m.caller, quota.Waits, 1, 1); u.Limit != 0 {
+		m.reachedIf(jobs > 0, "over the overdraft of waits")
+		m.refusal = u.Encode()
+		return u.Limit
+	}
+	m.reachedIf(jobs > 0 && m.exceeded(m.caller, quota.Waits, 1, 1).Limit != 0, "within the overdraft of waits")
+	if namesHolds {
+		return m.lacksOne(quota.NamedHolds)
+	}
+	return 0
+}
+
+func (m *model) jobsOfCaller() (n int64) {
+	for _, ch := range m.allChannels {
+		n += int64(len(ch.where(func(e *modelElement) bool { return e.holder != nil && e.holder.s.client == m.caller })))
+	}
+	return n
 }
 
 // lacksToPark checks a call that has to wait, and would keep the given holds.
 func (m *model) lacksToPark(arms []core.Arm, holds []core.ID) int64 {
 	if m.version >= 10 {
-		if limit := m.lacksForWaiter(len(holds) > 0); limit != 0 {
+		if limit := m.lacksForWaiter(arms, len(holds) > 0); limit != 0 {
 			return limit
 		}
 	}
@@ -271,10 +294,7 @@ func (m *model) lacksForChannel(a core.Arm) int64 {
 
 // lacksToSend checks an element of the given size, and applies the overdraft for jobs (rule Q7).
 func (m *model) lacksToSend(to *modelChan, size int) int64 {
-	holdsJob := slices.ContainsFunc(m.allChannels, func(ch *modelChan) bool {
-		return slices.ContainsFunc(ch.elements, func(e *modelElement) bool { return e.holder != nil && e.holder.s.client == m.caller })
-	})
-	if m.version < 11 || !holdsJob {
+	if m.version < 11 || m.jobsOfCaller() == 0 {
 		return m.lacks(quota.ChannelBytes, size)
 	}
 	const r = quota.ChannelBytes

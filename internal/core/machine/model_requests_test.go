@@ -23,7 +23,7 @@ func effectOf(c *machine.Call) string {
 		a.Delegated, a.Notify, a.Limit, a.Rate, a.After, a.Codec = false, false, 0, 0, 0, ""
 	}
 	all := len(arms) > 1 && op.Wait.Commit == core.CommitAll
-	op.Wait, op.Keep, op.IdleTimeout = machine.Wait{}, 0, 0
+	op.Wait, op.Keep, op.IdleTimeout, op.OverLimit, op.OmitReason = machine.Wait{}, 0, 0, false, false
 	if op.Batch != nil {
 		op.Batch = &machine.Batch{Channel: op.Batch.Channel, Elements: op.Batch.Elements}
 	}

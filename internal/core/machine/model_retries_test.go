@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
@@ -24,6 +25,13 @@ func (ch *modelChan) where(is func(*modelElement) bool) []*modelElement {
 func (ch *modelChan) buffer() []*modelElement {
 	all := ch.where((*modelElement).buffered)
 	slices.SortStableFunc(all, func(a, b *modelElement) int { return cmp.Compare(b.prio, a.prio) })
+	return all
+}
+
+// failedFirst returns the buffer in the order in which its dead letters are described and redriven.
+func (ch *modelChan) failedFirst() []*modelElement {
+	all := ch.buffer()
+	slices.SortStableFunc(all, func(a, b *modelElement) int { return cmp.Compare(boolValue(b.failed), boolValue(a.failed)) })
 	return all
 }
 
@@ -55,16 +63,18 @@ func (ch *modelChan) move(e *modelElement, to *modelChan) {
 }
 
 // revive is move for a dead letter that becomes a new element.
-func (ch *modelChan) revive(e *modelElement, to *modelChan) {
-	*e = modelElement{prio: e.prio, value: e.value, owner: e.owner}
-	ch.move(e, to)
+func (m *model) revive(e *modelElement, from, to *modelChan) {
+	*e = modelElement{prio: e.prio, value: e.value, owner: e.owner, since: m.wallTime()}
+	from.move(e, to)
 }
 
 func (m *model) endDelays() {
 	for _, ch := range m.allChannels {
 		for _, e := range ch.delayed() {
 			if e.due <= m.clock {
-				e.due = 0
+				if e.due = 0; e.dead == nil && !e.failed {
+					e.since = m.wallTime()
+				}
 				ch.move(e, ch)
 				m.reached[fmt.Sprintf("a delay ended, closed %v", ch.closed)]++
 			}
@@ -78,16 +88,38 @@ func (m *model) returnElement(c *modelCall, why machine.Ending) {
 	if ch == nil {
 		return
 	}
-	e, p := ch.elements[i], ch.policy
+	e := ch.elements[i]
 	switch e.holder = nil; {
 	case why == machine.EndAcked:
 		ch.elements = slices.Delete(ch.elements, i, i+1)
+		m.recordProgress(ch)
 		return
-	case c.unused && (m.version >= 9 || p != core.RetryPolicy{}):
+	case e.removed:
+		m.reached["a removed element was dropped"]++
+		ch.elements = slices.Delete(ch.elements, i, i+1)
+		return
+	case c.unused && (m.version >= 9 || ch.policy != core.RetryPolicy{}):
 		m.reached["returned unused"]++
 		e.attempts--
-	case m.version >= 11 && !c.permanent && strings.Contains(c.reason, "the cluster is low on"):
-		m.reached[fmt.Sprintf("postponed, backoff %v", p.Backoff != 0)]++
+	case m.wasUnresponsive(c, why):
+		m.reached[fmt.Sprintf("unresponsive, ending %d", why)]++
+		e.attempts--
+	default:
+		m.failAttempt(ch, e, c, why)
+	}
+	m.reached[fmt.Sprintf("returned, ending %d", why)]++
+	m.reachedUnary(c.s, "unary returned")
+}
+
+func (m *model) failAttempt(ch *modelChan, e *modelElement, c *modelCall, why machine.Ending) {
+	p, reason := ch.policy, cmp.Or(c.reason, reasonOf(why))
+	if m.version >= 12 {
+		e.failed = true
+		m.recordFailure(ch, c, reason)
+	}
+	switch {
+	case !c.permanent && (c.overLimit || m.version == 11 && strings.Contains(c.reason, "the cluster is low on")):
+		m.reached[fmt.Sprintf("postponed, version %d, backoff %v", m.version, p.Backoff != 0)]++
 		ch.move(e, ch)
 		if e.attempts--; p.Backoff != 0 {
 			e.due = m.clock + min(p.Backoff<<min(e.attempts, 32), cmp.Or(p.MaxBackoff, year))
@@ -98,8 +130,12 @@ func (m *model) returnElement(c *modelCall, why machine.Ending) {
 		}
 	case c.permanent || p.MaxAttempts != 0 && e.attempts >= p.MaxAttempts:
 		m.reached[fmt.Sprintf("given up, ending %d", why)]++
-		e.dead = &core.DeadLetter{Channel: ch.on.Name, Attempts: e.attempts, Reason: cmp.Or(c.reason, reasonOf(why))}
-		e.attempts, e.aside = 0, true
+		dead := &core.DeadLetter{Channel: ch.on.Name, Attempts: e.attempts, Reason: reason}
+		if c.omitReason {
+			m.reached["a dead letter without its reason"]++
+			dead.Reason = ""
+		}
+		*e = modelElement{prio: e.prio, value: e.value, owner: e.owner, dead: dead, aside: true, since: m.wallTime()}
 		ch.move(e, ch)
 	case p.Backoff != 0:
 		m.reached[fmt.Sprintf("backoff after attempt %d", e.attempts)]++
@@ -114,9 +150,10 @@ func (m *model) returnElement(c *modelCall, why machine.Ending) {
 				m.reached["returned behind an element of lower priority"]++
 			}
 		}
+	case c.wantsFresh():
+		m.reachedIf(len(ch.buffer()) > 1, "returned behind its priority")
+		ch.move(e, ch)
 	}
-	m.reached[fmt.Sprintf("returned, ending %d", why)]++
-	m.reachedUnary(c.s, "unary returned")
 }
 
 func reasonOf(why machine.Ending) string {
@@ -143,7 +180,7 @@ func (m *model) nack(s *modelSession, op *machine.Op) modelResult {
 		return invalid(0)
 	}
 	e := ch.elements[i]
-	c.reason, c.permanent = op.Value, op.Permanent
+	c.reason, c.permanent, c.overLimit, c.omitReason = op.Value, op.Permanent, op.OverLimit, op.OmitReason
 	m.release(c, machine.EndReleased)
 	m.reached[fmt.Sprintf("nack, permanent %v, dead %v", op.Permanent, e.aside)]++
 	m.reachedUnary(s, "unary nack")
@@ -184,7 +221,7 @@ func (m *model) setPolicy(op *machine.Op) modelResult {
 	case p.DeadLetter == "":
 		for _, e := range ch.aside() {
 			m.reached["revived by a policy"]++
-			ch.revive(e, ch)
+			m.revive(e, ch, ch)
 		}
 	case m.openDeadLetter(p.DeadLetter, ch, m.caller).takes(ch):
 		m.findChannel(chanOf(p.DeadLetter)).resized = true
@@ -211,7 +248,7 @@ func (m *model) moveDeadLetters() bool {
 				dead.resized = true
 				m.reached["aside for a full channel"]++
 			default:
-				e.aside, dead.resized, targets[dead] = false, true, true
+				e.aside, e.id, dead.resized, targets[dead] = false, channel.ElementID{}, true, true
 				ch.move(e, dead)
 			}
 		}
@@ -232,15 +269,15 @@ func (m *model) redrive(op *machine.Op) modelResult {
 	case len(from.buffer()) > 0 && from.codec != ch.codec:
 		return modelResult{code: core.Mismatch, value: -2}
 	}
-	letters := slices.DeleteFunc(from.buffer(), func(e *modelElement) bool { return e.dead == nil || e.dead.Channel != ch.on.Name })
+	letters := slices.DeleteFunc(from.failedFirst(), func(e *modelElement) bool { return e.dead == nil || e.dead.Channel != ch.on.Name })
 	moved := int64(0)
 	for ; moved < op.N && int(moved) < len(letters) && !ch.full(); moved++ {
 		m.reached["redriven"]++
-		from.revive(letters[moved], ch)
+		m.revive(letters[moved], from, ch)
 	}
 	for ; moved < op.N && len(ch.aside()) > 0; moved++ {
 		m.reached["redriven from aside"]++
-		ch.revive(ch.aside()[0], ch)
+		m.revive(ch.aside()[0], ch, ch)
 	}
 	if moved == 0 && len(letters) > 0 {
 		m.reached["no room for a redrive"]++
@@ -251,7 +288,7 @@ func (m *model) redrive(op *machine.Op) modelResult {
 
 // deadLetters returns the dead letters among the next ten elements of a channel.
 func (m *model) deadLetters(on core.Object) (letters []core.DeadLetter) {
-	for i, e := range cmp.Or(m.findChannel(on), &modelChan{}).buffer() {
+	for i, e := range cmp.Or(m.findChannel(on), &modelChan{}).failedFirst() {
 		if i < 10 && e.dead != nil {
 			m.reached["described a dead letter"]++
 			letters = append(letters, *e.dead)

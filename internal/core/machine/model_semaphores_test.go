@@ -28,6 +28,9 @@ func isSemaphore(a core.Arm) bool { return a.On.Kind == core.Semaphore }
 
 // beforeAt compares the places of two calls in the queue of an object.
 func beforeAt(on core.Object, a, b *modelCall) int {
+	if a.wantsFresh() || b.wantsFresh() {
+		return cmp.Or(cmp.Compare(boolValue(a.wantsFresh()), boolValue(b.wantsFresh())), cmp.Compare(a.ticket, b.ticket))
+	}
 	return cmp.Or(cmp.Compare(b.prio, a.prio), cmp.Compare(a.rounds[on], b.rounds[on]), cmp.Compare(a.ticket, b.ticket))
 }
 

@@ -91,9 +91,5 @@ func (m *model) sendElement(c *modelCall, a core.Arm) {
 		m.finish(p, slices.IndexFunc(p.arms, func(b core.Arm) bool { return b.On == a.On && b.Side == core.SideRecv }), a.Value)
 		return
 	}
-	e := &modelElement{prio: c.prio, value: a.Value, owner: c.s.client}
-	if a.After > 0 {
-		e.due = m.clock + a.After
-	}
-	ch.elements = append(ch.elements, e)
+	m.addElement(ch, c, a)
 }

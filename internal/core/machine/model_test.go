@@ -20,6 +20,7 @@ type model struct {
 	ticket   int
 	revision uint64
 	version  uint64 // of the machine
+	epoch    int64  // the wall-clock time at clock 0, in Unix milliseconds; 0 if unknown
 	sessions []*modelSession
 	calls    []*modelCall
 	changes  []machine.Change // of this entry
@@ -127,8 +128,9 @@ type modelCall struct {
 	recalledUntil int64 // 0 unless an operator has asked for this hold
 
 	// What the client said when it ended the hold.
-	unused, permanent bool
-	reason            string
+	unused, permanent     bool
+	overLimit, omitReason bool
+	reason                string
 
 	releasesSeen []modelRelease // while it waited, in this entry
 }
@@ -258,6 +260,10 @@ func (m *model) apply(index uint64, increment int64, commands []machine.Command)
 			if m.version >= 9 {
 				m.quotas[c.Client] = c.Quota
 			}
+		case *machine.WallTime:
+			m.setWallTime(c.Now)
+		case *machine.RemoveJob:
+			m.record("removed %d", m.removeJob(c))
 		case *machine.Attach:
 			m.attach(c)
 		case *machine.Frame:

@@ -11,7 +11,8 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// These tests cover the overdraft that lets jobs send their results at the channel_bytes limits (rule Q5).
+// These tests cover the overdraft that lets jobs send their results at the channel_bytes limits, and wait at the
+// limits on waits (rule Q7).
 
 const channelQuota = 100_000
 
@@ -31,7 +32,7 @@ func newPipeline(t *testing.T, version uint64, limited quota.Client) pipeline {
 // send reports whether an element was accepted. It also checks that the leader would have proposed it.
 func (p pipeline) send(to string, size int) bool {
 	p.tb.Helper()
-	op := chanOp(sendArm(to, strings.Repeat("v", size), core.MaxCapacity))
+	op := chanOp(sendArm(to, strings.Repeat("v", size), core.DefaultCapacity))
 	forecast := p.machine.Forecast(p.session, "", &op)
 	sent := p.code(p.session, op) == core.Done
 	if sent && forecast.OverQuota {
@@ -54,7 +55,7 @@ func (p pipeline) fill(channels []string, size int) (jobs []string) {
 }
 
 func (p pipeline) take(from string) core.Seq {
-	return p.frame(p.session, chanOp(ackArm(from, core.MaxCapacity)))[0].Seq
+	return p.frame(p.session, chanOp(ackArm(from, core.DefaultCapacity)))[0].Seq
 }
 
 func numberedChannels(n int) (names []string) {
@@ -112,4 +113,40 @@ func TestOverdraftRequiresAJobAndVersion11(t *testing.T) {
 			t.Errorf("version %d: the job's send is accepted: %v, want %v", version, got, want)
 		}
 	}
+}
+
+// Idle workers fill the quota of waits. Each running job may still wait once, but not for another job.
+func TestJobsMayWaitBeyondTheQuota(t *testing.T) {
+	const jobs = 2
+	for limited, idle := range map[quota.Client]int64{teamA: 20, quota.Cluster: 18} { // a tenth of the cluster's limit is reserved
+		r, a, b := newTeams(t)
+		r.setLimit(teamA, quota.Waits, quota.Waits.Max())
+		r.setLimit(limited, quota.Waits, 20)
+		r.frame(b, lockOp("x"))
+		r.frame(a, opOf(t, "sendall q/9 v w"), opOf(t, "recvack q"), opOf(t, "recvack q"))
+		for range idle {
+			r.frame(a, opOf(t, "recvack q"))
+		}
+		for _, text := range []string{"recvack q", "recvack q fresh", "any lock x | recvack q"} {
+			r.wantCode(a, opOf(t, text), core.Limit)
+		}
+		for range jobs {
+			r.frame(a, lockOp("x"))
+		}
+		r.wantUsed(teamA, quota.Waits, idle+jobs)
+		r.wantCode(a, lockOp("x"), core.Limit)
+
+		r.frame(a, ackOp(2), ackOp(3), endOp(r.last[a]-1), endOp(r.last[a]-2))
+		r.wantUsed(teamA, quota.Waits, idle)
+		r.wantCode(a, lockOp("x"), core.Limit)
+		r.check()
+	}
+}
+
+func TestJobsOfOtherClientsGiveNoOverdraft(t *testing.T) {
+	r, a, b := newTeams(t)
+	r.setLimit(teamA, quota.Waits, 1)
+	r.frame(b, lockOp("x"), opOf(t, "send q/1 v"), opOf(t, "recvack q"))
+	r.frame(a, opOf(t, "recvack q"))
+	r.wantCode(a, lockOp("x"), core.Limit)
 }

@@ -227,6 +227,9 @@ func drawOperatorCommand(random *rand.Rand, m *machine.Machine) machine.Command 
 		if letters := slices.Collect(view.Letters(chanOf(q.Name))); len(letters) > 0 && random.IntN(3) == 0 {
 			return &machine.RedriveLetter{Name: q.Name, ID: letters[random.IntN(len(letters))].ID}
 		}
+		if jobs := slices.Collect(view.Jobs(chanOf(q.Name), channel.Cursor{})); random.IntN(10) == 0 {
+			return &machine.RemoveJob{Name: q.Name, ID: jobs[random.IntN(len(jobs))].ID}
+		}
 		if random.IntN(20) == 0 {
 			return view.PlanPurge(q.Name, random.IntN(2) == 0).Next
 		}

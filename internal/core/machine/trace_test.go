@@ -32,13 +32,13 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //	call NAME ID OP      call NAME ID end      call NAME leave      [secret=NAME]
 //	read M load|range [KEY]
 //	describe KIND X      list [KIND] [prefix=P] [after=KIND:X] [max=100]
-//	endplaces NAME...      revokehold NAME SEQ KIND X [now]
+//	endplaces NAME...      revokehold NAME SEQ KIND X [now]      removejob C ID      walltime
 //
 // where an op of a frame is its seq and one of these, and one of a call one of these
 //
 //	lock X      rlock X      acquire S N[/LIMIT]      lead E [value=V]
 //	wait G      do O         result O (of whoever does it)
-//	send C[/CAPACITY] VALUE  recv C[/CAPACITY]  recvack C[/CAPACITY]      [codec=C] [after=1s]
+//	send C[/CAPACITY] VALUE  recv C[/CAPACITY]  recvack C[/CAPACITY] [fresh]      [codec=C] [after=1s]
 //	sendall C[/CAPACITY] VALUE... [prio=N] [after=1s]      lock X notify
 //	take L[/RATE/BURST] N
 //	any|first|all lock X | rlock Y | ...
@@ -48,7 +48,7 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //	proclaim CALL VALUE      transfer CALL NAME
 //	ack CALL    close C[/CAPACITY]
 //	add G N     complete CALL VALUE [panic] [keep=1s]
-//	releaseslots CALL SLOT...      nack CALL [permanent] [REASON]      redrive C FROM N
+//	releaseslots CALL SLOT...      nack CALL [permanent] [overlimit] [omitreason] [REASON]      redrive C FROM N
 //	policy C[/CAPACITY] [codec=C] [attempts=N] [backoff=1s] [max=1s] [dead=C]
 //	reserve|adjust L[/RATE/BURST] N      cancel L RESERVATION      set L[/RATE/BURST] [rate=R] [burst=N]
 //	key take|extendto|extendby|read|free X... [match=value:V|prefix:P|owner|any] [value=V] [ttl=1s]
@@ -67,6 +67,8 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //	> counts    how many sessions live, hold and wait
 //	> due       when the next thing falls due
 //	> hash      the state hash
+//	> jobs C    the elements of a channel
+//	> queue C   its summary
 //	> restore at 1h    continues with a backup in a new cluster, whose clock shows that time
 //	> check take X ... [after=1s]    what the leader says about a key op, so long after the last entry
 func TestTraces(t *testing.T) {

@@ -219,6 +219,7 @@ func (w *parser) chanOp(verb string, target func() core.Seq) (op machine.Op, ok 
 		op.On, op.N = w.channel()
 	case "nack":
 		op.Type, op.Target, op.Permanent = machine.OpNack, target(), w.flag("permanent")
+		op.OverLimit, op.OmitReason = w.flag("overlimit"), w.flag("omitreason")
 		op.Value = strings.Join(w.rest, " ")
 	case "policy":
 		op.Type, op.Codec, op.Policy = machine.OpSetPolicy, w.option("codec", ""), w.policy()
@@ -252,7 +253,7 @@ func (w *parser) chanArm(verb string) (a core.Arm, ok bool) {
 	default:
 		return a, false
 	}
-	a.Codec, a.After = w.option("codec", ""), w.duration(w.option("after", "0s"))
+	a.Codec, a.After, a.Fresh = w.option("codec", ""), w.duration(w.option("after", "0s")), w.flag("fresh")
 	if a.On, a.Limit = w.channel(); a.Side == core.SideSend {
 		a.Value = w.next()
 	}

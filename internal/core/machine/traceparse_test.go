@@ -159,6 +159,12 @@ func (tr *trace) run(line string) string {
 	if clock, ok := strings.CutPrefix(line, "restore at "); ok {
 		return tr.restore((&parser{t: tr.t}).duration(clock))
 	}
+	if name, ok := strings.CutPrefix(line, "jobs "); ok {
+		return tr.formatJobs(chanOf(name))
+	}
+	if name, ok := strings.CutPrefix(line, "queue "); ok {
+		return tr.formatQueue(chanOf(name))
+	}
 	if op, ok := strings.CutPrefix(line, "check "); ok {
 		return tr.checkKeyOp(&parser{tr.t, strings.Fields(op)})
 	}
@@ -226,6 +232,10 @@ func (tr *trace) commands(w *parser) (out []machine.Command) {
 	case "revokehold":
 		hold := core.ID{Session: tr.named(w.next())[0].id, Seq: w.seq()}
 		return append(out, &machine.RevokeHold{Hold: hold, On: w.object(), Now: w.flag("now")})
+	case "removejob":
+		return append(out, &machine.RemoveJob{Name: w.next(), ID: w.elementID()})
+	case "walltime":
+		return append(out, &machine.WallTime{Now: restoreTime})
 	case "open":
 		return tr.open(w)
 	case "attach":

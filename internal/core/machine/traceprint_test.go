@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 )
@@ -48,6 +49,8 @@ func (tr *trace) formatAnswers(commands []machine.Command, results []any, events
 			out = append(out, fmt.Sprintf("%s: %s", verbOf(commands[i]), codeName(r)))
 		case machine.RevokeHoldResult:
 			out = append(out, formatRevokedHold(r))
+		case channel.JobState:
+			out = append(out, "removejob: "+jobStateName(r))
 		case machine.SessionList:
 			for _, s := range r.Sessions {
 				out = append(out, tr.formatSession(s))
@@ -130,6 +133,8 @@ func verbOf(c machine.Command) string {
 		return "bootstrap"
 	case *machine.Upgrade:
 		return "upgrade"
+	case *machine.WallTime:
+		return "walltime"
 	case *machine.EndPlaces:
 		return "endplaces"
 	}

@@ -81,6 +81,7 @@ func TestVersionsOfOps(t *testing.T) {
 		"lock x": 1, "nack 1": 6, "end 1 unused": 6, "complete 1 v keep=1s": 6, "delete limiter l": 6, "acquire s 1 group=g": 6,
 		"lock x min=1s": 6, "lock x fast": 6, "take l 1": 6, "send q v after=1s": 6, "key take x": 7,
 		"key read x match=stamp": 9, "sendall q v": 10, "lock x notify": 10,
+		"recvack q fresh": 12, "any lock x notify | recvack q fresh": 12, "nack 1 overlimit": 12, "nack 1 omitreason": 12,
 	} {
 		ops[version] = append(ops[version], opOf(t, text))
 	}
@@ -127,6 +128,44 @@ func TestVersionsOfLimits(t *testing.T) {
 	checkIntroduced(t, "rejecting a key op without the log", 7, func(r *harness, s core.SessionID) bool {
 		r.frame(s, lockOp("x"))
 		return r.machine.CheckKeyOp(opOf(t, "key take x").KeyOp, 0).Refused
+	})
+}
+
+func TestVersionsOfJobs(t *testing.T) {
+	for _, text := range []string{"send q/65537 v", "recvack q/1048576 try", "close q/65537", "policy q/65537", "sendall q/65537 v"} {
+		checkIntroduced(t, text, 12, func(r *harness, s core.SessionID) bool { return r.code(s, opOf(t, text)) != core.Invalid })
+	}
+	checkIntroduced(t, "resizing beyond 65,536", 12, func(r *harness, s core.SessionID) bool {
+		r.frame(s, opOf(t, "send q/1 v"))
+		return r.code(s, opOf(t, "resizechan q/65537")) == core.Done
+	})
+	checkIntroduced(t, "SetChannelLimit", 12, func(r *harness, _ core.SessionID) bool {
+		return r.hasEffect(&machine.SetChannelLimit{Size: 1 << 30})
+	})
+	checkIntroduced(t, "RemoveJob", 12, func(r *harness, s core.SessionID) bool {
+		r.frame(s, opOf(t, "send q/1 v"))
+		return r.hasEffect(&machine.RemoveJob{Name: "q", ID: r.jobs("q")[0].ID})
+	})
+	checkIntroduced(t, "the latest failure", 12, func(r *harness, s core.SessionID) bool {
+		r.frame(s, opOf(t, "send q/1 v"), opOf(t, "recvack q"), opOf(t, "nack 2 why"))
+		return r.machine.View(0).Queue(chanOf("q")).LastFailure.Reason == "why"
+	})
+	checkIntroduced(t, "ignoring the text of a reason", 12, func(r *harness, s core.SessionID) bool {
+		r.frame(s, opOf(t, "send q/1 v"), opOf(t, "recvack q"), opOf(t, "nack 2 the cluster is low on memory"))
+		return r.jobs("q")[0].Attempts == 1
+	})
+	checkIntroduced(t, "not counting a delivery to an unresponsive session", 12, func(r *harness, s core.SessionID) bool {
+		dead := r.open(1, minute)
+		r.apply(minute - ms)
+		r.frame(s, opOf(t, "send q/1 v"))
+		r.frame(dead, opOf(t, "recvack q"))
+		r.apply(ms)
+		return r.jobs("q")[0].Attempts == 0
+	})
+	checkIntroduced(t, "the overdraft of waits", 12, func(r *harness, s core.SessionID) bool {
+		r.setLimit(teamA, quota.Waits, 1)
+		r.frame(s, opOf(t, "send q/1 v"), opOf(t, "recvack q"), opOf(t, "recvack q"))
+		return len(r.frame(s, opOf(t, "recv other/1"))) == 0
 	})
 }
 
