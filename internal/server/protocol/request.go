@@ -248,6 +248,9 @@ func ParseSelectArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 		if err := checkArm(action, i, in[i], &arms[i]); err != nil {
 			return nil, err
 		}
+		if arms[i].Fresh && len(arms) > 1 {
+			return nil, apierror.Invalid(action, fmt.Sprintf("arm %d sets fresh_only, but is not the only arm", i), "omit it, or remove the other arms")
+		}
 	}
 	return arms, nil
 }
@@ -295,7 +298,7 @@ func checkArm(action string, i int, in *coordv1.Arm, a *core.Arm) error {
 			err = apierror.Invalid(action, fmt.Sprintf("arm %d refers to a once object, which does not support side %v", i, in.GetSide()), "omit the side, or use SIDE_RECEIVE to get only the result")
 		}
 	case core.Channel:
-		only.Side, only.Ack, only.Value, only.Limit, only.Codec = a.Side, a.Ack, a.Value, a.Limit, a.Codec
+		only.Side, only.Ack, only.Fresh, only.Value, only.Limit, only.Codec = a.Side, a.Ack, a.Fresh, a.Value, a.Limit, a.Codec
 		err = cmp.Or(CheckChannelArm(action, in.GetElement(), a), ParseDelay(action, in.GetDelay(), a))
 		only.After = a.After
 	case core.Limiter:
