@@ -125,6 +125,7 @@ func TestMethodsAllowedBeforeRestore(t *testing.T) {
 		coordv1.SessionService_RevokeSession_FullMethodName,
 		coordv1.UsageService_GetUsage_FullMethodName,
 		coordv1.UsageService_ListDeadLetters_FullMethodName,
+		coordv1.UsageService_ListJobs_FullMethodName,
 	}
 	if diff := cmp.Diff(want, allowed); diff != "" {
 		t.Error(diff)

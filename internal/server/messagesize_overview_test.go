@@ -33,8 +33,11 @@ func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 	view := m.machine.View(0)
 
 	objects := new(coordv1.SearchObjectsResponse)
+	queue := &coordv1.QueueStatus{
+		DeadLetter: longName(0), LastFailure: &coordv1.JobFailure{Reason: strings.Repeat("r", core.MaxReason), Who: protocol.DecodeWho(largestWho(tb))},
+	}
 	for _, o := range query.SearchObjects(view, &query.ObjectSearch{Page: machine.Page{Limit: searchMax}}).Objects {
-		objects.Objects = append(objects.Objects, &coordv1.FoundObject{Summary: summaryOf(&o.Summary), DeadLetter: longName(0)})
+		objects.Objects = append(objects.Objects, &coordv1.FoundObject{Summary: summaryOf(&o.Summary), DeadLetter: longName(0), Queue: queue})
 	}
 	past := slices.Repeat([]replica.KeptChange{{Change: machine.Change{
 		Metadata: largestWho(tb), Note: strings.Repeat("n", core.MaxNote), Value: election(0).Value,
@@ -89,7 +92,7 @@ func largestContention(tb testing.TB) *coordv1.GetContentionResponse {
 }
 
 // addLargestUsage adds the largest responses of UsageService.
-func addLargestUsage(to map[string][]proto.Message) {
+func addLargestUsage(tb testing.TB, to map[string][]proto.Message) {
 	ledger := quota.NewLedger()
 	for i := range 300 {
 		for r := range quota.Resources() {
@@ -104,6 +107,11 @@ func addLargestUsage(to map[string][]proto.Message) {
 	letter := &coordv1.DeadLetterContent{
 		Element: make([]byte, core.MaxElement), DeadLetter: &coordv1.DeadLetter{Channel: longName(0), Reason: strings.Repeat("r", core.MaxReason)},
 	}
+	job := jobOf(&machine.Job{
+		Value: string(letter.GetElement()), Dead: &core.DeadLetter{Channel: longName(0), Reason: letter.GetDeadLetter().GetReason()},
+		Worker: &machine.Party{Metadata: largestWho(tb), Note: strings.Repeat("n", core.MaxNote)},
+	}, true)
+	to["UsageService.ListJobs"] = []proto.Message{&coordv1.ListJobsResponse{Jobs: []*coordv1.Job{{Element: make([]byte, jobPageBytes)}, job}}}
 	to["UsageService.GetUsage"] = []proto.Message{report}
 	to["UsageService.ListDeadLetters"] = []proto.Message{&coordv1.ListDeadLettersResponse{Letters: slices.Repeat([]*coordv1.DeadLetterContent{letter}, pageDefault)}}
 	for _, method := range []string{"DeleteObjects", "RevokeSessions", "PurgeChannel"} {

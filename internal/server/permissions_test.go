@@ -31,7 +31,7 @@ func methodsByPermission() map[string]string {
 			"ClusterService/AwaitLeader OverviewService/GetActivity OverviewService/SurveyMembers InspectService/CheckRight UsageService/GetUsage",
 		"read": "ElectionService/GetLeader MapService/Load MapService/Range InspectService/ListObjects InspectService/DescribeObject " +
 			"InspectService/ExplainObject InspectService/GetHistory InspectService/Watch " +
-			"OverviewService/SearchObjects OverviewService/GetObject OverviewService/GetContention UsageService/ListDeadLetters",
+			"OverviewService/SearchObjects OverviewService/GetObject OverviewService/GetContention UsageService/ListDeadLetters UsageService/ListJobs",
 		"read all": "InspectService/GetWaitGraph",
 		"sessions": "SessionService/ListSessions OverviewService/SearchSessions UsageService/RevokeSessions",
 		"acquire": "LockService/Lock SemaphoreService/Acquire ElectionService/Campaign ChannelService/Send ChannelService/Receive " +
@@ -40,7 +40,7 @@ func methodsByPermission() map[string]string {
 			"ChannelService/SetRetryPolicy ChannelService/Redrive ChannelService/SendAll LimiterService/TakeTokens LimiterService/ReserveTokens " +
 			"LimiterService/CancelReservation LimiterService/AdjustTokens UsageService/RedriveDeadLetter",
 		"admin": "SemaphoreService/Resize ChannelService/ResizeChannel ObjectService/DeleteObject ObjectService/RevokeHold LimiterService/SetLimiter " +
-			"UsageService/DeleteObjects UsageService/PurgeChannel",
+			"UsageService/DeleteObjects UsageService/PurgeChannel UsageService/RemoveJob",
 		"admin cluster": "SessionService/RevokeSession ClusterService/AddMember ClusterService/RemoveMember ClusterService/TransferLeader " +
 			"ClusterService/SaveSnapshot ClusterService/RestoreSnapshot ClusterService/SkipRestoreWait ClusterService/FinishUpgrade ClusterService/CollectDebug",
 	}

@@ -43,6 +43,8 @@ func TestFeaturesAreProposedFromTheirVersion(t *testing.T) {
 	since := map[string]uint64{
 		"Checkpoint": 2, "refusal": 2, "WallTime": 4, "SkipRestoreWait": 4, "channel resize": 4, "empty key": 4,
 		"delegation": 5, "unused": 6, "unused on a stream": 6, "Purge": 9, "RedriveLetter": 9, "Purge.Keep": 10, "DeleteListed": 10,
+		"RemoveJob": 12, "fresh": 12, "fresh on a stream": 12, "over limit": 12, "over limit on a stream": 12,
+		"large capacity": 12, "large capacity on a stream": 12,
 	}
 	versions := map[string]uint64{}
 	for version := range uint64(machine.Version + 1) { // the last peer is newer than the leader
@@ -98,6 +100,13 @@ func (n *node) requestFeatures() {
 	c := n.newStreamClient(1)
 	c.wantOp(`wait{arms{kind:KIND_LOCK name:"x" delegated:true}}`, coordv1.Code_CODE_GRANTED)
 	c.wantOp(`end{target:1 unused:true}`, coordv1.Code_CODE_DONE)
+	for _, options := range []string{`capacity:1 fresh_only:true`, `capacity:65537`} {
+		s.park(`Receive name:"c" acknowledge:true try:true ` + options)
+		c.send(parseText(n.t, new(coordv1.Op), `wait{try:true arms{kind:KIND_CHAN name:"c" side:SIDE_RECEIVE acknowledge:true `+strings.Replace(options, "capacity", "limit", 1)+`}}`))
+	}
+	s.park(`Nack delivery:"d" over_limit:true`)
+	c.send(parseText(n.t, new(coordv1.Op), `nack{target:1 over_limit:true}`))
+	_, _ = usage.RemoveJob(ctx, &coordv1.RemoveJobRequest{Name: "c", Id: "1-1"})
 	_, _ = coordv1.NewClusterServiceClient(n.conn).SkipRestoreWait(ctx, &coordv1.SkipRestoreWaitRequest{})
 	_, _ = usage.RedriveDeadLetter(ctx, &coordv1.RedriveDeadLetterRequest{Name: "c", Id: "1-1"})
 	for _, keep := range [][]uint64{nil, {1}} {
@@ -116,6 +125,13 @@ func (n *node) requestFeatures() {
 func (n *node) loggedFeatures() map[string]bool {
 	found := map[string]bool{}
 	note := func(feature string, used bool) { found[feature] = found[feature] || used }
+	noteJobs := func(op *machine.Op, where string) {
+		note("over limit"+where, op.OverLimit)
+		for _, a := range op.Wait.Arms {
+			note("fresh"+where, a.Fresh)
+			note("large capacity"+where, a.Limit > 65_536)
+		}
+	}
 	for _, entry := range n.loggedEntries() {
 		for _, data := range entry.Commands {
 			command, err := machine.DecodeCommand(data)
@@ -130,12 +146,14 @@ func (n *node) loggedFeatures() map[string]bool {
 				for _, op := range c.Ops {
 					note("delegation", op.Type == machine.OpWait && op.Wait.Arms[0].Delegated)
 					note("unused on a stream", op.Unused)
+					noteJobs(&op, " on a stream")
 				}
 			case *machine.Call:
 				note("refusal", c.Op.Type == machine.OpRefuse)
 				note("channel resize", c.Op.Type == machine.OpResize && c.Op.On.Kind == core.Channel)
 				note("empty key", c.Op.Type == machine.OpMap && c.Op.MapOp.Key == "")
 				note("unused", c.Op.Unused)
+				noteJobs(&c.Op, "")
 			}
 		}
 	}

@@ -102,6 +102,18 @@ func TestJSONOfServices(t *testing.T) {
 			}},
 			response: &coordv1.SelectResponse{Arm: 1, Token: 5}, responseJSON: `{"arm":1,"token":"5","data":"","attempt":"0","end":"ONCE_END_UNSPECIFIED","slots":[],"seq":"0","waited_for":""}`,
 		},
+		"list jobs": {
+			target:   "/v1/jobs?name=jobs&state=JOB_STATE_READY&page_size=1&page_token=2.0.7",
+			request:  &coordv1.ListJobsRequest{Name: "jobs", State: coordv1.JobState_JOB_STATE_READY, PageSize: 1, PageToken: "2.0.7"},
+			response: &coordv1.ListJobsResponse{Jobs: []*coordv1.Job{{Id: "1-7", State: coordv1.JobState_JOB_STATE_READY, Size: 3}}},
+			responseJSON: `{"jobs":[{"id":"1-7","state":"JOB_STATE_READY","size":3,"priority":0,"attempts":"0","removed":false}],` +
+				`"next_page_token":"","codec":""}`,
+		},
+		"remove a job": {
+			target: "/v1/jobs:remove", body: `{"name": "jobs", "id": "1-7"}`,
+			request:  &coordv1.RemoveJobRequest{Name: "jobs", Id: "1-7"},
+			response: &coordv1.RemoveJobResponse{State: coordv1.JobState_JOB_STATE_READY}, responseJSON: `{"state":"JOB_STATE_READY"}`,
+		},
 		"delete": {
 			target: "/v1/objects:delete", body: `{"request_id": "1", "kind": "KIND_MAP", "name": "config"}`,
 			request:  &coordv1.DeleteObjectRequest{RequestId: "1", Kind: coordv1.Kind_KIND_MAP, Name: "config"},

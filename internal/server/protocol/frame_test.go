@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/apierror"
@@ -52,6 +53,10 @@ func TestEnumsMatch(t *testing.T) {
 		"CHANGE_TYPE_RESIZED": machine.ChangeResized, "CHANGE_TYPE_STORED": machine.ChangeStored,
 		"CHANGE_TYPE_DELETED": machine.ChangeDeleted, "CHANGE_TYPE_CLOSED": machine.ChangeClosed,
 		"CHANGE_TYPE_CUT": machine.ChangeCutShort, "CHANGE_TYPE_REMOVED": machine.ChangeRemoved,
+	})
+	wantSameEnum(t, coordv1.JobState_name, map[string]channel.JobState{
+		"JOB_STATE_RUNNING": channel.Running, "JOB_STATE_READY": channel.Ready,
+		"JOB_STATE_DELAYED": channel.Delayed, "JOB_STATE_SET_ASIDE": channel.SetAside,
 	})
 	wantSameEnum(t, coordv1.Side_name, map[string]core.Side{"SIDE_SEND": core.SideSend, "SIDE_RECEIVE": core.SideRecv})
 	wantSameEnum(t, coordv1.MapVerb_name, map[string]table.Verb{

@@ -163,7 +163,7 @@ func isTransient(err error) bool {
 func retryHasSameResult(request any) bool {
 	switch request.(type) {
 	case *coordv1.RevokeHoldRequest, *coordv1.RevokeSessionRequest, *coordv1.RedriveDeadLetterRequest,
-		*coordv1.PurgeChannelRequest, *coordv1.DeleteObjectsRequest:
+		*coordv1.RemoveJobRequest, *coordv1.PurgeChannelRequest, *coordv1.DeleteObjectsRequest:
 		return false
 	default:
 		return true

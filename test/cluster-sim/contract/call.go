@@ -44,10 +44,18 @@ func (in *interpreter) parseCall(ctx context.Context, text string) call {
 	return c
 }
 
-// findMethod returns a method of any service. A method is declared in the same file as its request.
-func findMethod(name string) protoreflect.MethodDescriptor {
-	request := must(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName("coord.v1." + name + "Request")))
-	return request.ParentFile().Services().Get(0).Methods().ByName(protoreflect.Name(name))
+// findMethod returns a method of any service.
+func findMethod(name string) (method protoreflect.MethodDescriptor) {
+	protoregistry.GlobalFiles.RangeFilesByPackage("coord.v1", func(file protoreflect.FileDescriptor) bool {
+		if file.Services().Len() > 0 {
+			method = file.Services().Get(0).Methods().ByName(protoreflect.Name(name))
+		}
+		return method == nil
+	})
+	if method == nil {
+		fail(fmt.Errorf("no service has the method %s", name))
+	}
+	return method
 }
 
 func newMessage(d protoreflect.MessageDescriptor) proto.Message {
