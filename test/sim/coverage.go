@@ -146,6 +146,11 @@ const (
 	reachedMovedLater
 	reachedRedriven
 	reachedRedrivenAside
+	reachedFailedSkipped
+	reachedOverLimit
+	reachedUnresponsive
+	reachedJobRemoved
+	reachedRemovedDropped
 	reachedRestoredTimer
 	reachedRestoredLimiter
 	reachedKeyTooNew
@@ -300,6 +305,11 @@ var situationNames = [numSituations]string{ //nolint:gochecknoglobals // a table
 	reachedMovedLater:           "dead letter moved after it waited aside",
 	reachedRedriven:             "dead letter sent back",
 	reachedRedrivenAside:        "element sent back while it waited aside",
+	reachedFailedSkipped:        "fresh receive skipped a failed element",
+	reachedOverLimit:            "attempt not counted: over a limit",
+	reachedUnresponsive:         "attempt not counted: unresponsive session",
+	reachedJobRemoved:           "job removed",
+	reachedRemovedDropped:       "attempt of a removed job failed",
 	reachedRestoredTimer:        "delay or expiry restored from a backup",
 	reachedRestoredLimiter:      "limiter restored from a backup",
 	reachedKeyTooNew:            "key op refused before the upgrade",

@@ -36,6 +36,8 @@
 //     (modellimiter.go).
 //   - No slot has two holders (slots.go), and groups take turns (modelturns.go).
 //   - No element is lost or duplicated by delays, retries or dead-lettering (modelretries.go).
+//   - Fresh receives get no failed element, a delivery to an unresponsive session does not count, and
+//     an operator's list and removals agree with the channel's contents (modeljobs.go).
 //   - Timers fire neither early nor late, even after a restore (modeltime.go).
 //   - A Redis key never expires while its client still relies on it. A Redis operation never overtakes
 //     a waiter, and modifies a key only if the value and owner match (modelkeys.go).

@@ -35,6 +35,9 @@ func (w *world) scheduleFaults() {
 			w.repeat(k.mean, k.f)
 		}
 	}
+	if w.Failures {
+		w.repeat(200*time.Millisecond, w.removeJob)
+	}
 	if w.Upgrade > 0 {
 		w.at(w.Upgrade, w.upgrade)
 	}

@@ -24,10 +24,12 @@ func (w *world) usesVersion6() bool {
 // duration returns a random positive duration of up to d, in nanoseconds.
 func (g generator) duration(d time.Duration) int64 { return int64(upTo(g.r, d)) + 1 }
 
-// addWaitOptions randomly sets a request's group, minimum hold time or fail-fast option, where
-// supported.
+// addWaitOptions randomly sets a request's group, minimum hold time, fail-fast or fresh option,
+// where supported.
 func (g generator) addWaitOptions(w *machine.Wait) {
 	switch kind := w.Arms[0].On.Kind; {
+	case len(w.Arms) == 1 && w.Arms[0].Ack && g.w.tracksJobs() && chance(g.r, 2):
+		w.Arms[0].Fresh, w.TimeLimit = true, g.duration(g.ttl) // like a worker, because no fresh element may ever come
 	case len(w.Arms) == 1 && kind == core.Semaphore:
 		w.Group = []string{"", "a", "a", "a", "b", "c"}[g.r.IntN(6)]
 	case len(w.Arms) == 1 && kind == core.Limiter:
@@ -130,7 +132,7 @@ func (g generator) version6Change(a core.Arm, slots []slot) *request {
 	case len(slots) > 1:
 		return &request{opType: machine.OpReleaseSlots, slots: []int64{slots[g.r.IntN(len(slots))].number}}
 	case a.On.Kind == core.Channel:
-		return &request{opType: machine.OpNack, value: g.value(), permanent: chance(g.r, 3)}
+		return &request{opType: machine.OpNack, value: g.value(), permanent: chance(g.r, 3), overLimit: g.w.tracksJobs() && chance(g.r, 4)}
 	case a.On.Kind == core.Once:
 		return &request{opType: machine.OpComplete, value: g.value(), n: 1 + g.r.Int64N(2), keep: g.duration(g.ttl)}
 	}

@@ -58,9 +58,10 @@ type sessionState struct {
 	requests         map[string]*requestState // of a session without a stream, by request id
 	numEndedRequests int
 
-	ttl     core.Clock
-	revoked bool
-	endsBy  core.Clock // when the lease of a revoked session must have ended, as it cannot be renewed
+	ttl       core.Clock
+	renewedAt core.Clock
+	revoked   bool
+	endsBy    core.Clock // when the lease of a revoked session must have ended, as it cannot be renewed
 }
 
 // A requestState is the state of a unary call and its retries.

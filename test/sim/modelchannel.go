@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 )
@@ -23,8 +24,15 @@ type element struct {
 	value    string
 	attempts int64
 	priority int32
-	number   int             // orders the elements of a priority
-	dead     core.DeadLetter // zero unless a channel has given it up
+	number   int               // orders the elements of a priority
+	dead     core.DeadLetter   // zero unless a channel has given it up
+	id       channel.ElementID // as the machine has listed it; zero until then
+	failed   bool
+
+	// These fields describe the last delivery.
+	deliveredAt core.Clock
+	asFresh     bool // to a receive of fresh elements
+	removed     bool // by an operator
 
 	// The element is in the buffer if these are zero.
 	heldBy       core.ID // the call that must acknowledge it, as the changes name it
@@ -95,31 +103,33 @@ func (p *channelState) send(w *world, m *logModel, x *waiter, a core.Arm) {
 
 // checkReceived returns the element that was received, and checks that it was the first one in the buffer.
 func (p *channelState) checkReceived(w *world, x *waiter, e *machine.Event) *element {
-	switch buffer := p.buffer(); {
+	switch buffer := p.offered(x.wait.Arms[e.Arm]); {
 	case len(buffer) == 0:
 		w.failf("chan: call %v receives %q, but the buffer is empty", x.id, abbreviate(e.Data))
 	case buffer[0].value != e.Data:
 		w.failf("chan: call %v receives %q, but %q is first", x.id, abbreviate(e.Data), abbreviate(buffer[0].value))
 	default:
+		w.coverage.hitIf(buffer[0] != p.buffer()[0], reachedFailedSkipped)
 		return buffer[0]
 	}
 	return &element{}
 }
 
 // deliver handles a receive whose element must be acknowledged.
-func (p *channelState) deliver(w *world, x *waiter, e *machine.Event) {
+func (p *channelState) deliver(w *world, m *logModel, x *waiter, e *machine.Event) {
 	el := p.checkReceived(w, x, e)
 	if el.attempts++; el.attempts != e.Value {
 		w.failf("chan: call %v receives %q as delivery %d, want %d", x.id, e.Data, e.Value, el.attempts)
 	}
 	if el.attempts > 1 {
+		el.failed = m.version >= core.VersionOfJobs
 		w.coverage.hit(reachedRedelivered)
 	}
 	if got := *cmp.Or(e.DeadLetter, &core.DeadLetter{}); got != el.dead {
 		w.failf("retry: call %v receives %q as the dead letter %+v, want %+v", x.id, e.Data, got, el.dead)
 	}
 	w.coverage.hitIf(e.DeadLetter != nil, reachedDeadLetter)
-	el.heldBy = core.ID{Session: e.Session, Seq: e.Seq}
+	el.heldBy, el.deliveredAt, el.asFresh = core.ID{Session: e.Session, Seq: e.Seq}, m.clock, x.wait.Arms[e.Arm].Fresh
 }
 
 // elementOf returns the element of a hold that ends.
@@ -176,7 +186,7 @@ func (o *objectState) channelReady(x *waiter, a core.Arm) (ready bool, peer *wai
 	case a.Side == core.SideSend:
 		return o.hasRoom() && o.channelExists(), nil
 	}
-	return slices.ContainsFunc(o.elements, (*element).isBuffered), nil
+	return slices.ContainsFunc(o.elements, o.offersTo(a)), nil
 }
 
 // channelExists reports whether the channel must stay, or a waiter has named a capacity. Otherwise it

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
@@ -40,6 +41,9 @@ func (m *logModel) readCommand(w *world, s step) {
 	case *machine.RevokeHold:
 		r, _ := s.result.(machine.RevokeHoldResult)
 		m.readRevokeHold(w, c, r)
+	case *machine.RemoveJob:
+		state, _ := s.result.(channel.JobState)
+		m.state(channel.Named(c.Name)).checkRemoved(w, c.ID, state)
 	case *machine.EndPlaces:
 		m.endPlaces(w, c)
 	}
@@ -151,7 +155,7 @@ func (m *logModel) readOp(w *world, id core.ID, op *machine.Op) {
 	case machine.OpTransfer:
 		m.transfer = op
 	case machine.OpNack:
-		m.attempt = attemptEnd{permanent: op.Permanent, reason: op.Value}
+		m.attempt = attemptEnd{permanent: op.Permanent, overLimit: op.OverLimit, reason: op.Value}
 	case machine.OpLimiter:
 		m.readLimiterOp(w, m.state(op.On), op.LimiterOp)
 	default:
@@ -350,5 +354,5 @@ func (m *logModel) addSession(w *world, id core.SessionID, s *sessionState) {
 	if m.lastOldSession != 0 {
 		w.coverage.hit(reachedRestoredUsed)
 	}
-	m.sessions[id] = s
+	m.sessions[id], s.renewedAt = s, m.clock
 }

@@ -44,7 +44,7 @@ func (m *logModel) checkArmGranted(w *world, x *waiter, a core.Arm, e *machine.E
 	m.checkQueueOrder(w, x, a, nil)
 	switch a.On.Kind {
 	case core.Channel:
-		on.deliver(w, x, e)
+		on.deliver(w, m, x, e)
 	case core.Once:
 		on.checkMayRun(w, x, a)
 		m.checkNoConflict(w, x.id, a)

@@ -26,25 +26,45 @@ func (m *logModel) endAttempts(w *world, changes []machine.Change) {
 }
 
 func (m *logModel) endAttempt(w *world, on *objectState, id core.ID, why machine.Ending) {
-	el, policy := on.elementOf(w, id), on.policy
+	el := on.elementOf(w, id)
 	el.heldBy = core.ID{}
 	switch {
-	case m.attempt.unused && (m.version >= core.VersionOfRequeue || policy != core.RetryPolicy{}):
+	case el.removed:
+		on.remove(el)
+		w.coverage.hit(reachedRemovedDropped)
+	case m.attempt.unused && (m.version >= core.VersionOfRequeue || on.hasPolicy()):
 		el.attempts--
 		w.coverage.hit(reachedUnusedElement)
-	case m.attempt.permanent || policy.MaxAttempts > 0 && el.attempts >= policy.MaxAttempts:
-		el.dead = core.DeadLetter{Channel: on.on.Name, Attempts: el.attempts, Reason: cmp.Or(m.attempt.reason, reasonOf(why))}
-		el.aside, el.attempts, el.number, m.attempt.dead = true, 0, m.nextSend(), true
+	case m.wasUnresponsive(on, id, why, el.deliveredAt):
+		el.attempts--
+		w.coverage.hit(reachedUnresponsive)
+	default:
+		m.failAttempt(w, on, el, why)
+	}
+}
+
+func (m *logModel) failAttempt(w *world, on *objectState, el *element, why machine.Ending) {
+	policy, attempt, counts := on.policy, el.attempts, m.attempt.permanent || !m.attempt.overLimit
+	if el.failed = m.version >= core.VersionOfJobs; !counts {
+		el.attempts--
+		w.coverage.hit(reachedOverLimit)
+	}
+	switch {
+	case m.attempt.permanent || counts && policy.MaxAttempts > 0 && attempt >= policy.MaxAttempts:
+		el.dead = core.DeadLetter{Channel: on.on.Name, Attempts: attempt, Reason: cmp.Or(m.attempt.reason, reasonOf(why))}
+		el.aside, el.attempts, el.number, el.id, m.attempt.dead = true, 0, m.nextSend(), channel.ElementID{}, true
 		w.coverage.hitIf(m.attempt.permanent, reachedRejected)
 		w.coverage.hitIf(why != machine.EndReleased, reachedDeadByCrash)
 	case policy.Backoff > 0:
-		pause := min(policy.Backoff<<min(el.attempts-1, 30), cmp.Or(policy.MaxBackoff, int64(core.MaxDelay)))
+		pause := min(policy.Backoff<<min(attempt-1, 30), cmp.Or(policy.MaxBackoff, int64(core.MaxDelay)))
 		el.delayedUntil, el.number = m.clock+core.Clock(pause), m.nextSend()
 		w.coverage.hitIf(pause > policy.Backoff, reachedBackoffGrown)
-	case el.attempts > 1 && m.version >= core.VersionOfChannels: // it goes behind all others
+	case attempt > 1 && m.version >= core.VersionOfChannels, !counts: // it goes behind all others
 		for _, other := range on.buffer() {
 			el.priority = min(el.priority, other.priority)
 		}
+		el.number = m.nextSend()
+	case el.asFresh:
 		el.number = m.nextSend()
 	}
 }
@@ -52,6 +72,7 @@ func (m *logModel) endAttempt(w *world, on *objectState, id core.ID, why machine
 // An attemptEnd is what the op of a step says about the attempt that it ends.
 type attemptEnd struct {
 	unused, permanent bool
+	overLimit         bool
 	reason            string
 	dead              bool // the element has become a dead letter
 }
@@ -143,7 +164,7 @@ func (m *logModel) moveDeadLetters(w *world) {
 // moveDeadLettersFor moves dead letters if an arm that was served needs that, because no event tells of a move.
 func (m *logModel) moveDeadLettersFor(w *world, a core.Arm) {
 	on := m.state(a.On)
-	if on.capacity > 0 && (a.Side == core.SideSend && !on.hasRoom() || a.Side == core.SideRecv && len(on.buffer()) == 0) {
+	if on.capacity > 0 && (a.Side == core.SideSend && !on.hasRoom() || a.Side == core.SideRecv && len(on.offered(a)) == 0) {
 		m.moveDeadLetters(w)
 	}
 }
@@ -176,7 +197,10 @@ func (m *logModel) checkRedrive(w *world, on *objectState, n int64, e *machine.E
 		return
 	}
 	dead := m.state(channel.Named(deadLetterName))
-	letters := slices.DeleteFunc(dead.buffer(), func(el *element) bool { return el.dead.Channel != on.on.Name })
+	var letters []*element
+	for _, failed := range []bool{true, false} { // those that have failed in the dead-letter channel go first
+		letters = append(letters, slices.DeleteFunc(dead.buffer(), func(el *element) bool { return el.dead.Channel != on.on.Name || el.failed != failed })...)
+	}
 	var moved int64
 	for ; moved < min(n, int64(len(letters))) && on.hasRoom(); moved++ {
 		m.move(letters[moved], dead, on, core.DeadLetter{})

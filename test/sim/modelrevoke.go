@@ -60,10 +60,13 @@ func (m *logModel) readRevokeHold(w *world, c *machine.RevokeHold, r machine.Rev
 }
 
 // readRenewals notes the sessions that are revoked because they have kept a revoked hold for too long.
-func (m *logModel) readRenewals(r *machine.Renew, result any) {
+func (m *logModel) readRenewals(r *machine.Renew, result any, now core.Clock) {
 	answers, _ := result.([]machine.Renewal)
 	for i, answer := range answers {
-		if s := m.sessions[r.Sessions[i]]; answer == machine.RenewalRevoked && !s.revoked {
+		switch s := m.sessions[r.Sessions[i]]; {
+		case answer == machine.Renewed:
+			s.renewedAt = now
+		case answer == machine.RenewalRevoked && !s.revoked:
 			s.revoked, s.endsBy = true, m.clock+s.ttl
 		}
 	}

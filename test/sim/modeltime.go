@@ -86,7 +86,7 @@ func (m *logModel) skipAhead(w *world) {
 // objectsAfterRestore returns the objects as a cluster will have them that restores a backup taken now. All
 // sessions have ended there, and the clock begins at 0.
 func (m *logModel) objectsAfterRestore(w *world) map[core.Object]*objectState {
-	then := &logModel{objects: map[core.Object]*objectState{}, version: m.version, numSends: m.numSends}
+	then := &logModel{objects: map[core.Object]*objectState{}, sessions: m.sessions, version: m.version, numSends: m.numSends}
 	for on, x := range m.objects {
 		then.objects[on] = x.afterRestore(m.clock)
 	}

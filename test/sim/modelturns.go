@@ -35,6 +35,9 @@ func (g waiterGroup) members() []*waiter {
 // isAhead reports whether a is served before b, in a queue of any kind.
 func (o *objectState) isAhead(a, b *waiter, cameBefore bool) bool {
 	order := cmp.Compare(b.wait.Priority, a.wait.Priority)
+	if x, y := a.wait.Arms[0].Fresh, b.wait.Arms[0].Fresh; x || y {
+		return !x || y && cameBefore
+	}
 	if order == 0 && o.on.Kind == core.Semaphore {
 		order = cmp.Compare(o.turns[a].round, o.turns[b].round)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 )
 
@@ -33,7 +34,7 @@ func (m *logModel) checkEntry(w *world, e *appliedEntry) {
 	for i, c := range e.commands {
 		if r, ok := c.(*machine.Renew); ok {
 			renewals = append(renewals, c)
-			m.readRenewals(r, e.results[i])
+			m.readRenewals(r, e.results[i], m.replica.Clock()+core.Clock(e.increment))
 		}
 	}
 	m.applyStep(w, e, step{}, e.increment, renewals...)
@@ -48,6 +49,7 @@ func (m *logModel) checkEntry(w *world, e *appliedEntry) {
 		w.failf("steps: entry %d has another effect than its steps one after another", e.index)
 	}
 	m.checkTimedObjects(w)
+	m.checkJobs(w)
 }
 
 // splitCommand returns the steps of a command.
