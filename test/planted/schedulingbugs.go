@@ -74,7 +74,7 @@ func retryBugs() []bug {
 	const catcher = simulation + " jobs=true kinds=chan"
 	return []bug{
 		{"retry-once-more", "an element gets one attempt more than its policy allows", catcher, []edit{{
-			"channel/retry.go", "d.attempts >= p.MaxAttempts", "d.attempts > p.MaxAttempts",
+			"channel/failure.go", "attempt >= p.MaxAttempts", "attempt > p.MaxAttempts",
 		}}},
 		{"retry-crash-is-free", "a worker's crash does not count as an attempt", catcher, []edit{{
 			"internal/core/machine/retries.go", "case how.unused &&", "case (how.unused || why == EndExpired) &&",
@@ -83,7 +83,7 @@ func retryBugs() []bug {
 			"internal/core/clientsession/call.go", "\t\tc.used = false\n", "",
 		}}},
 		{"retry-flat-backoff", "the pause between attempts does not grow", catcher, []edit{{
-			"channel/retry.go", "backoff(p, d.attempts)", "backoff(p, 1)",
+			"channel/failure.go", "backoff(p, attempt)", "backoff(p, 1)",
 		}}},
 		{"retry-closed-early", "a closed channel ends before its delayed elements", catcher, []edit{{
 			"channel/record.go", "c.numElements() == c.aside", "c.numElements() == c.aside+c.delayed",
