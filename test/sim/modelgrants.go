@@ -96,13 +96,21 @@ func (m *logModel) checkFirstReady(w *world, x *waiter, arm int) {
 			(on.capacity == 0 || len(on.elements) == 0 && !on.channelExistedAt(m.step-1)) {
 			continue
 		}
-		if m.armCouldProceed(x, a) {
+		if m.armCouldProceed(x, a) && !m.peerWasAhead(x, a) {
 			w.failf("select: call %v takes arm %d, but an earlier arm could proceed, %s: %s", x.id, arm, a.On.Name, waitText(x.wait))
 		}
 	}
 	if arm > 0 {
 		w.coverage.hit(reachedOrdered)
 	}
+}
+
+// peerWasAhead reports whether the call that x meets at a rendezvous may have been ahead of x in an arm's queue. That call
+// gets its answer first, so it has already left the model's queues.
+func (m *logModel) peerWasAhead(x *waiter, a core.Arm) bool {
+	peer := m.firstHalf.x
+	return peer != nil && peer.wait.Priority >= x.wait.Priority &&
+		slices.ContainsFunc(peer.wait.Arms, func(b core.Arm) bool { return b.On == a.On && b.Side == a.Side })
 }
 
 // checkNoConflict checks that a granted arm does not conflict with other holds.
