@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"slices"
 	"unsafe"
 
 	"coordd.dev/channel"
@@ -8,11 +9,16 @@ import (
 	"coordd.dev/internal/core/cow"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/lock"
 	"coordd.dev/table"
 )
 
 // This file tells the leader how large the state is and how an op would grow it, so that the leader can reject the
 // op before proposing it. Apply does not use these estimates, so they can differ between builds.
+//
+// An op that enlarges an existing record by up to RecordSize does not count as growth, because it cannot do so
+// repeatedly. TestUnguardedOpsDoNotGrowTheState checks that all other growth is covered.
 
 // A Size is the space that the state occupies.
 type Size struct {
@@ -45,7 +51,7 @@ type Demand struct {
 	Payload quota.Resource
 
 	Records int64 // 0 if the op never adds anything, in any state
-	Bytes   int64 // total length of its values and notes
+	Bytes   int64 // total length of its values, notes and other text
 
 	Finishes bool // the op completes work that is already in progress
 }
@@ -55,6 +61,18 @@ func (op *Op) Demand() Demand {
 	switch op.Type {
 	case OpWait:
 		return op.Wait.demand()
+	case OpCondWait:
+		if op.Wait.optionBytes() > RecordSize/2 { // otherwise the waiter needs about as much space as the hold that it replaces
+			return op.Wait.demand()
+		}
+	case OpProclaim:
+		if len(op.Value) > RecordSize {
+			return Demand{Records: 1, Bytes: int64(len(op.Value))}
+		}
+	case OpReleaseSlots:
+		return Demand{Records: int64(len(op.Slots)+1) / 2} // each slot can split a range
+	case OpNack:
+		return Demand{Payload: quota.ChannelBytes, Records: 1, Bytes: int64(len(op.Value))}
 	case OpSendAll:
 		return Demand{Payload: quota.ChannelBytes, Records: int64(len(op.Batch.Elements)), Bytes: int64(op.Batch.Bytes())}
 	case OpMap:
@@ -75,12 +93,12 @@ func (op *Op) Demand() Demand {
 			return Demand{Records: 1}
 		}
 	case OpLimiter:
-		if l := op.LimiterOp; l.Verb != LimiterCancel && (l.Verb != LimiterAdjust || l.Tokens > 0) {
+		if op.LimiterOp.Verb != LimiterCancel {
 			return Demand{Records: 1}
 		}
 	case OpKey:
-		if k := op.KeyOp; k.Verb == keyop.Take {
-			return Demand{Records: 2 * int64(len(k.Names)), Bytes: int64(len(k.Names) * len(k.Value))}
+		if k, n := op.KeyOp, int64(len(op.KeyOp.Names)); k.Verb == keyop.Take || k.SetValue {
+			return Demand{Records: 2 * n, Bytes: n * int64(len(k.Value)+len(k.Metadata)+len(k.Owner)+len(k.Client))}
 		}
 	default:
 	}
@@ -88,7 +106,7 @@ func (op *Op) Demand() Demand {
 }
 
 func (w *Wait) demand() Demand {
-	d := Demand{Records: int64(len(w.Arms)), Bytes: int64(len(w.Note)) + core.ValueBytes(w.Arms)}
+	d := Demand{Records: int64(len(w.Arms)), Bytes: w.optionBytes() + core.ValueBytes(w.Arms)}
 	for i := range w.Arms {
 		if a := &w.Arms[i]; a.Side == core.SideSend {
 			d.Payload = quota.ChannelBytes
@@ -99,10 +117,23 @@ func (w *Wait) demand() Demand {
 	return d
 }
 
+// optionBytes returns the space that a waiter needs in addition to its arms.
+func (w *Wait) optionBytes() int64 {
+	const namedHoldSize = 128
+	n := len(w.Note) + len(w.Trace) + len(w.Group)
+	if w.Lineage != nil {
+		n += len(w.Lineage.Site)
+		for _, h := range w.Lineage.Holds {
+			n += namedHoldSize + len(h.Site)
+		}
+	}
+	return int64(n)
+}
+
 // A Forecast predicts the effect of an op on the current state.
 type Forecast struct {
 	Grows     bool         // the op's Demand applies
-	OverQuota bool         // the quota on Demand.Payload would reject the op
+	OverQuota bool         // the quota on Demand.Payload has no room for the op
 	Client    quota.Client // the client charged for the op
 	HoldsJob  bool         // one of the client's sessions holds an unacknowledged element
 	Backlog   int64        // size of the largest channel that the op sends to, in bytes
@@ -127,22 +158,25 @@ func (m *Machine) Forecast(s core.SessionID, request string, op *Op) Forecast {
 			}
 		}
 		if len(op.Wait.Arms) == 1 {
-			f.Grows, charge = m.forecastArm(op.Wait.Arms[0])
+			f.Grows, charge = m.forecastArm(op.Wait.Arms[0], op.Wait.Try)
+			f.Grows = f.Grows || op.Wait.Arms[0].Ack && len(op.Wait.Note) > RecordSize // the hold keeps the note
 		}
 	case OpSendAll: // a quota rejects a batch only if the first element exceeds it
 		first := op.Batch.Arm(op.Batch.Elements[0])
-		f.Grows, charge = m.forecastArm(first)
+		f.Grows, charge = m.forecastArm(first, true)
 		f.Backlog = m.backlogOf(first.On)
 	case OpMap:
 		f.Grows, charge = m.forecastStore(op.On, op.MapOp)
 	case OpClose, OpSetPolicy, OpResize:
-		f.Grows = !m.exists(op.On)
-	case OpKey: // a Take of a held lock either fails or extends the key, so it adds nothing
-		f.Grows, f.Client = false, quota.Client(op.KeyOp.Client)
-		for _, name := range op.KeyOp.Names {
-			_, held := m.locks.NextHolder(core.Object{Kind: core.Lock, Name: name}, core.ID{})
-			f.Grows = f.Grows || !held
-		}
+		f.Grows = !m.exists(op.On) || op.Policy != nil && op.Policy.DeadLetter != "" && !m.exists(channel.Named(op.Policy.DeadLetter))
+	case OpProclaim, OpReleaseSlots:
+		f.Grows = m.enlargesTarget(s, op)
+	case OpLimiter: // even returning tokens creates a missing limiter
+		f.Grows = op.LimiterOp.Verb != LimiterAdjust || op.LimiterOp.Tokens > 0 || !m.exists(op.On)
+	case OpNack:
+		_, f.OverQuota = m.ledger.Exceeds(f.Client, quota.ChannelBytes, int64(len(op.Value)))
+	case OpKey:
+		f.Grows, f.Client = m.forecastKeys(op.KeyOp), quota.Client(op.KeyOp.Client)
 	default:
 	}
 	switch {
@@ -162,13 +196,11 @@ func (m *Machine) backlogOf(on core.Object) int64 {
 
 // forecastArm reports whether an arm would grow the state, and returns a lower bound on the bytes that
 // the call would be charged for.
-func (m *Machine) forecastArm(a core.Arm) (grows bool, charge int) {
+func (m *Machine) forecastArm(a core.Arm, try bool) (grows bool, charge int) {
 	t, exists := m.objects(a.On.Kind).Traits(a.On)
 	switch {
-	case t.State != 0: // the channel is closed or the once has a result, so the call returns immediately
-		return false, 0
-	case receives(a): // a receive that can proceed never counts as growth, so that a backlog can be drained
-		return t.Held <= t.Unacked+t.Delayed+t.Aside, 0
+	case receives(a), t.State != 0: // these count only if they wait, so that a backlog can be drained or a result read
+		return !try && m.objects(a.On.Kind).Ready(a) != core.Ready, 0
 	case a.Side == core.SideSend && (t.Limit > 0 || !exists && a.Limit > 0):
 		return true, len(a.Value)
 	}
@@ -186,4 +218,61 @@ func (m *Machine) forecastStore(on core.Object, op *table.Op) (grows bool, charg
 		return op.Verb != table.LoadOrStore && len(op.Value) > len(old.Data), 0
 	}
 	return true, len(op.Value)
+}
+
+// forecastKeys reports whether an op would add a key or a place in a lock's queue, or enlarge a key.
+func (m *Machine) forecastKeys(op *keyop.Op) bool {
+	plan := m.planKeyOp(op, 0)
+	longer := func(text, old string) bool { return len(text) > max(len(old), RecordSize) }
+	for _, k := range plan.Keys {
+		l, _ := m.sessions.Lease(k.Session)
+		switch {
+		case op.Verb == keyop.Take && k.Holder == keyop.HolderNone:
+			return true
+		case k.Applied && (longer(op.Value, l.Key.Value) || op.Verb == keyop.Take && longer(op.Metadata, l.Metadata)):
+			return true
+		}
+	}
+	return op.Queue && plan.Status == keyop.OK && plan.NumApplied() == 0 && m.mayHavePlace(op)
+}
+
+// enlargesTarget reports whether an OpProclaim or OpReleaseSlots would enlarge its hold. In a session without a
+// stream, only Apply resolves the target, so each of the session's holds is considered.
+func (m *Machine) enlargesTarget(s core.SessionID, op *Op) bool {
+	enlarges := func(id core.ID, h session.Hold) bool {
+		if op.Type == OpProclaim {
+			return h.Arms[0].On.Kind == core.Election && len(op.Value) > len(h.Arms[0].Value)
+		}
+		return isSemaphore(h.Arms[0]) && splitsRanges(m.locks.Slots(id, h.Arms[0].On), op.Slots)
+	}
+	if op.Target != 0 {
+		id := core.ID{Session: s, Seq: op.Target}
+		h, ok := m.sessions.Hold(id)
+		return ok && enlarges(id, h)
+	}
+	for id, h := range m.sessions.HoldsOf(s) {
+		if enlarges(id, h) {
+			return true
+		}
+	}
+	return false
+}
+
+// splitsRanges reports whether releasing slots would increase the number of a hold's ranges beyond a few.
+func splitsRanges(held []lock.SlotRange, slots []int64) bool {
+	const few = 4
+	released, left := slices.Sorted(slices.Values(slots)), 0
+	for _, r := range held {
+		next, end := r.First, r.First+r.N
+		for ; len(released) > 0 && released[0] < end; released = released[1:] {
+			if released[0] > next {
+				left++
+			}
+			next = max(next, released[0]+1)
+		}
+		if next < end {
+			left++
+		}
+	}
+	return left > max(len(held), few)
 }

@@ -47,10 +47,15 @@ func reasonOf(r capacity.Resource) int64 {
 }
 
 // LimitGrowth replaces an op with OpRefuse if there is no room for it. Otherwise it adds the op's demand
-// to r, which the caller must pass to ReleaseGrowth. The request ID is empty if the session has a stream.
+// to r, which the caller must pass to ReleaseGrowth. An OpNack is never replaced, but may lose its reason.
+// The request ID is empty if the session has a stream.
 func (c *Controller) LimitGrowth(r *capacity.Reservation, s core.SessionID, request string, op *machine.Op) {
 	d := op.Demand()
 	if d.Records == 0 {
+		return
+	}
+	if op.Type == machine.OpNack {
+		c.limitReason(r, d, c.cfg.Forecast(s, request, op), op)
 		return
 	}
 	if d.Bytes < largePayload && c.cfg.Capacity.Fits(d) || c.cfg.MachineVersion() < core.VersionOfOpRefuse {
@@ -79,6 +84,20 @@ func (c *Controller) LimitGrowth(r *capacity.Reservation, s core.SessionID, requ
 		return
 	}
 	*op = machine.Op{Seq: op.Seq, Type: machine.OpRefuse, N: reason}
+}
+
+// limitReason keeps the reason of an OpNack out of its dead letter unless there is room to spare (rule E15).
+func (c *Controller) limitReason(r *capacity.Reservation, d machine.Demand, f machine.Forecast, op *machine.Op) {
+	switch {
+	case !f.OverQuota && c.cfg.Capacity.HasSpareRoom(d):
+		c.cfg.Capacity.Reserve(r, d)
+	case c.cfg.MachineVersion() >= core.VersionOfJobs:
+		op.OmitReason = true
+	case core.ReportsFullCluster(op.Value): // the text decides whether the attempt counts
+		op.Value = core.ClusterIsFull + " space"
+	default: // dead letters with equal reasons share their memory
+		op.Value = "(omitted)"
+	}
 }
 
 // ReleaseGrowth frees the space that LimitGrowth reserved, once the proposal has been applied or has failed.

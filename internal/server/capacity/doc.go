@@ -31,6 +31,8 @@
 // overdraft; see overdraft.go. If its write is rejected anyway, the state machine does not count the
 // job's failure as an attempt (rule E11).
 //
+// A failure is never rejected either, but its reason is stored only if [Guard.HasSpareRoom].
+//
 // # Rejections
 //
 // Limits are not replicated, and the state machine never sees them. Package admission replaces a

@@ -163,6 +163,22 @@ func (g *Guard) Exhausted(r *Request) (exhausted Resource) {
 	return exhausted
 }
 
+// HasSpareRoom reports whether a payload that the cluster can do without leaves a tenth of each limit free. Such
+// payloads therefore cannot fill the cluster, or use a reserve or an overdraft.
+func (g *Guard) HasSpareRoom(d machine.Demand) bool {
+	payloads, coordination := g.pendingPayloads.Load()+bytesOf(d), g.pendingCoordination.Load()
+	size, clients := g.state.Size(), g.clientsFor(&Request{})
+	for _, l := range *g.limits.Load() {
+		load := l.loadOf(size, clients)
+		load[Payloads] += payloads
+		load[Coordination] += coordination
+		if !l.Assumed && l.room(Payloads, load, 0) < l.Bytes/10 {
+			return false
+		}
+	}
+	return true
+}
+
 // admits reports whether a limit has room for a load that includes the request.
 func (g *Guard) admits(l *Limit, r *Request, load Load) bool {
 	switch {
