@@ -42,8 +42,13 @@ func Size(n, bytes int64) int64 { return bytes + max(n-core.DefaultCapacity, 0)*
 // senders to block before that limit rejects them.
 func Share(limit int64) int64 { return limit / 4 * 3 }
 
+// MemoryShare is like Share for a limit on memory. It also leaves room for the records that Size does not count.
+func MemoryShare(limit int64) int64 { return Share(limit) - core.DefaultCapacity*recordSize }
+
 // EnableBacklogs raises the maximum capacity. The state machine calls it at core.VersionOfBacklogs.
 func (t *Table) EnableBacklogs() { t.maxCapacity = core.MaxCapacity }
+
+func (t *Table) hasBacklogs() bool { return t.maxCapacity > core.DefaultCapacity }
 
 // SetClusterLimit sets the size that the nodes have room for in one channel.
 func (t *Table) SetClusterLimit(size int64) { t.clusterLimit = size }

@@ -99,16 +99,26 @@ func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
 // proposeChannelLimit proposes the size limit of channels if the nodes' capacity has changed (rule E7). It ignores
 // small changes, because free disk space changes constantly.
 func (m Monitor) proposeChannelLimit(ctx context.Context) {
-	limit, current := channel.Share(quota.ChannelBytes.Max()), m.Replica.ChannelLimit()
-	for _, u := range m.Capacity.Usages() {
-		if u.Resource != capacity.SmallestDisk && u.Resource != capacity.EtcdDatabase {
-			limit = min(limit, max(channel.Share(u.Bytes), channel.MinSizeLimit))
-		}
-	}
+	limit, current := channelLimit(m.Capacity.Usages()), m.Replica.ChannelLimit()
 	if max(limit-current, current-limit) > current/20 && m.Replica.State().Version >= core.VersionOfBacklogs {
 		command := &machine.SetChannelLimit{Size: limit}
 		_, _, _ = m.Log.ProposeWeighted(ctx, machine.AppendCommand(nil, command), machine.Weight(command))
 	}
+}
+
+// channelLimit returns the size that the nodes have room for in one channel.
+func channelLimit(usages []capacity.Usage) int64 {
+	limit := channel.Share(quota.ChannelBytes.Max())
+	for _, u := range usages {
+		switch u.Resource {
+		case capacity.Memory:
+			limit = min(limit, channel.MemoryShare(u.Bytes))
+		case capacity.Disk, capacity.Etcd:
+			limit = min(limit, channel.Share(u.Bytes))
+		default: // the other resources do not limit the state
+		}
+	}
+	return max(limit, channel.MinSizeLimit)
 }
 
 // resultLimit returns the cluster's limit on quota.ResultBytes, which is derived from the nodes' capacity (rule Q6).
