@@ -71,10 +71,12 @@ func (t *Table) takeAside(c *channel) withheldElement {
 	return w
 }
 
-// reviveAside moves the channel's first set-aside dead letter into the buffer, as a new element.
-func (t *Table) reviveAside(c *channel) {
+// reviveAside moves the channel's first set-aside dead letter into the buffer, as a new element. It returns the
+// work that this took.
+func (t *Table) reviveAside(c *channel) int64 {
 	w := t.takeAside(c)
 	t.add(c, w.priority, w.revived())
+	return w.work()
 }
 
 // openDeadLetter returns a dead-letter channel, and reports whether it can accept elements with the given
@@ -98,7 +100,8 @@ func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client
 
 // MoveDeadLetters fills a dead-letter channel with the dead letters that were set aside for it in
 // other channels. It moves as many as fit, and returns the channels that they came from. If the
-// dead-letter channel was deleted, it is recreated.
+// dead-letter channel was deleted, it is recreated. If there is more than one step's work, the rest move in
+// the calls that follow [Table.Resume].
 //
 // MoveDeadLetters can be slow when the dead-letter channel has almost reached its size limit. The method
 // then has to search every source channel for one whose first dead letter is small enough to fit.
@@ -117,22 +120,26 @@ func (t *Table) MoveDeadLettersQuickly(to core.Object) (sources []core.Object) {
 // the given length.
 func (t *Table) moveDeadLetters(to core.Object, length int) (sources []core.Object) {
 	first, _, ok := t.backlogs.First(backlog{deadLetter: to.Name, codec: anyCodec})
-	if !ok || first.deadLetter != to.Name {
+	if !ok || first.deadLetter != to.Name || to == Trash() {
 		return nil
 	}
 	c, _ := t.channels.Get(Named(first.source))
 	dead, _ := t.openDeadLetter(to, c.codec, c.owner)
+	budget := t.stepBudget()
 	// Unlike Scan, From allows the loop to modify the index.
 	for key := range t.backlogs.From(backlog{deadLetter: to.Name, codec: dead.codec}) {
-		if key.deadLetter != to.Name || key.codec != dead.codec || !dead.mayStore() || !t.hasRoom(dead, length) {
+		if key.deadLetter != to.Name || key.codec != dead.codec || !dead.mayStore() || !t.hasRoom(dead, length) || dead.resumeAt != 0 {
 			break
 		}
 		c, _ = t.channels.Get(Named(key.source))
 		dead, _ = t.openDeadLetter(to, c.codec, c.owner)
 		aside := c.aside
-		for c.aside > 0 && t.hasRoom(dead, len(t.firstAside(c).value)) {
+		for c.aside > 0 && dead.resumeAt == 0 && t.hasRoom(dead, len(t.firstAside(c).value)) {
 			w := t.takeAside(&c)
 			t.add(&dead, w.priority, w.element)
+			if budget -= w.work(); budget <= 0 {
+				t.pause(&dead)
+			}
 		}
 		if c.aside < aside {
 			t.channels.Put(to, dead)

@@ -22,10 +22,16 @@ func (t *Table) LastElement(obj core.Object) ElementID {
 	return ElementID{c.number, c.lastSend}
 }
 
+// skipsPerElement is the number of elements that Purge can skip in the time that it takes to delete one.
+const skipsPerElement = 64
+
 // Purge deletes a channel's elements with IDs up to and including last, and returns their count and
 // total size. It skips elements that are held by receivers. If onlyDelayed is set, it deletes only
 // delayed elements. It stops once it has freed maxBytes bytes, counting each element as its length
 // plus Overhead and any dead-letter metadata.
+//
+// Each call skips the same elements again. From core.VersionOfBacklogs, it therefore deletes more than maxBytes in
+// proportion, so that the total time of a purge is linear.
 func (t *Table) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
 	return t.PurgeExcept(obj, last, nil, onlyDelayed, maxBytes)
 }
@@ -48,23 +54,32 @@ func (t *Table) HeldElements(obj core.Object) (numbers []uint64) {
 // PurgeExcept is like Purge, but also skips the elements in keep, which must come from an earlier call
 // to HeldElements.
 func (t *Table) PurgeExcept(obj core.Object, last ElementID, keep []uint64, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
-	stays := func(number uint64) bool {
-		_, kept := slices.BinarySearch(keep, number)
-		return kept || number > last.Send
-	}
 	c, ok := t.channels.Get(obj)
 	if !ok || c.number != last.Channel {
 		return 0, 0
+	}
+	skipped := int64(0)
+	enough := func() bool { return bytes-skipped/skipsPerElement*Overhead >= maxBytes }
+	stays := func(number uint64) bool {
+		if _, kept := slices.BinarySearch(keep, number); !kept && number <= last.Send {
+			return false
+		}
+		if t.hasBacklogs() {
+			skipped++
+		}
+		return true
 	}
 	drop := func(counter *int64, e element) {
 		*counter--
 		t.count(&c, e, -1)
 		n, bytes = n+1, bytes+e.storedSize()
 	}
-	// Purge withheld elements first, because an element gets a new ID when its delay ends.
-	for key, w := range t.withheld.From(withheldKey{channel: c.number}) {
+	// Purge withheld elements first, because an element gets a new ID when its delay ends. The loops read copies,
+	// because a table must not change during a scan.
+	withheld, buffered := t.withheld.Copy(), t.buffered.Copy()
+	for key, w := range withheld.Scan(withheldKey{channel: c.number}) {
 		aside := key.until == core.Never
-		if key.channel != c.number || bytes >= maxBytes || aside && onlyDelayed {
+		if key.channel != c.number || enough() || aside && onlyDelayed {
 			break
 		}
 		if stays(key.sendNumber) {
@@ -76,8 +91,8 @@ func (t *Table) PurgeExcept(obj core.Object, last ElementID, keep []uint64, only
 			drop(&c.delayed, w.element)
 		}
 	}
-	for at, e := range t.buffered.From(firstPosition(c.number)) {
-		if at.channel != c.number || bytes >= maxBytes || onlyDelayed {
+	for at, e := range buffered.Scan(firstPosition(c.number)) {
+		if at.channel != c.number || enough() || onlyDelayed {
 			break
 		}
 		if !stays(at.sendNumber) {

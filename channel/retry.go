@@ -1,6 +1,8 @@
 package channel
 
 import (
+	"cmp"
+
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/quota"
 )
@@ -19,7 +21,7 @@ func (t *Table) SetWallTime(now int64) { t.wallTime = now }
 // SetPolicy replaces a channel's retry policy. Like Admit, it creates a missing channel if a capacity
 // is given. It also creates a missing dead-letter channel. Dead letters that are still waiting to move
 // to the old dead-letter channel go to the new one instead. If the new policy has no dead-letter
-// channel, they return to the buffer.
+// channel, they return to the buffer, in steps if there are many.
 //
 // SetPolicy returns Done or one of Admit's error codes. If the dead-letter channel cannot accept this
 // channel's elements, it returns Mismatch and DeadLetterUnfit.
@@ -46,10 +48,7 @@ func (t *Table) SetPolicy(obj core.Object, capacity int64, codec string, p core.
 	}
 	t.setBacklog(obj, c, false)
 	c.policy = p
-	for p.DeadLetter == "" && c.aside > 0 {
-		t.reviveAside(&c)
-	}
-	t.putWithBacklog(obj, c)
+	t.revive(obj, c)
 	return core.Done, 0
 }
 
@@ -100,25 +99,28 @@ func (t *Table) delay(c *channel, r rank, e element, nanos int64) {
 	t.withheld.Put(withheldKey{c.number, t.now + core.Clock(nanos), c.lastSend}, withheldElement{r, e})
 }
 
-// DueAt returns the time at which a channel's next delayed element becomes available, or Never if
-// there is none.
+// DueAt returns the time at which a channel's next delayed element becomes available or its next step is due,
+// whichever is earlier. It returns Never if there is neither.
 func (t *Table) DueAt(obj core.Object) core.Clock {
-	c, _ := t.channels.Get(obj)
-	if c.delayed == 0 {
-		return core.Never
+	obj, c := t.lookUp(obj)
+	at := cmp.Or(c.resumeAt, core.Never)
+	if c.delayed == 0 || isInTrash(obj) {
+		return at
 	}
 	key, _ := t.withheld.First(withheldKey{channel: c.number})
-	return key.until
+	return min(at, key.until)
 }
 
-// EndDelay moves a channel's next delayed element into the buffer, as if it had just been sent.
-func (t *Table) EndDelay(obj core.Object) {
+// EndDelay moves a channel's next delayed element into the buffer, as if it had just been sent. It returns the
+// work that this took, which is 1 for a small element.
+func (t *Table) EndDelay(obj core.Object) (work int64) {
 	c, _ := t.channels.Get(obj)
 	key, w := t.takeWithheld(c, 0)
 	c.delayed--
 	t.keepID(&w.element, key.sendNumber)
 	t.enqueue(&c, w.rank, w.element)
 	t.channels.Put(obj, c)
+	return w.work()
 }
 
 // takeWithheld removes and returns a channel's first withheld element whose due time is at or after the given time.
@@ -131,10 +133,16 @@ func (t *Table) takeWithheld(c channel, until core.Clock) (withheldKey, withheld
 	return key, w
 }
 
-// Rebase adjusts the due times of delayed elements when a backup is restored. It converts them from
+// Rebase adjusts the due times of delayed elements and steps when a backup is restored. It converts them from
 // the backup's clock to the new cluster's clock.
 func (t *Table) Rebase(from, to core.Clock) {
-	old := t.withheld.Copy()
+	channels, old := t.channels.Copy(), t.withheld.Copy()
+	for obj, c := range channels.All() {
+		if c.resumeAt != 0 {
+			c.resumeAt = to + stepInterval
+			t.channels.Put(obj, c)
+		}
+	}
 	for key, w := range old.All() {
 		if key.until != core.Never {
 			t.withheld.Delete(key)

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
 )
@@ -91,7 +92,12 @@ func (m *Machine) dueIn(on core.Object) int64 {
 }
 
 // updateTimer must be called after an object has changed.
-func (m *Machine) updateTimer(on core.Object) { m.timers.set(on, m.dueAt(on)) }
+func (m *Machine) updateTimer(on core.Object) {
+	m.timers.set(on, m.dueAt(on))
+	if on.Kind == core.Channel { // the change may have been its deletion
+		m.timers.set(channel.Trash(), m.dueAt(channel.Trash()))
+	}
+}
 
 // fireTimers fires up to MaxTimersPerEntry timers that are due, and marks the affected waiters as runnable.
 func (m *Machine) fireTimers() {
@@ -106,15 +112,27 @@ func (m *Machine) fireTimers() {
 			m.addChange(ChangeRemoved, core.ID{}, core.Arm{On: t.on})
 			m.updateTimer(t.on)
 		case core.Channel:
-			m.channels.EndDelay(t.on)
-			m.markRunnable(t.on, core.SideRecv)
-			m.updateTimer(t.on)
+			n += m.fireChannel(t.on)
 		case core.Semaphore, core.Map:
 			n += m.fireIdleTimer(t.on)
 		default:
 			m.fireLimiter(t.on)
 		}
 	}
+}
+
+// fireChannel handles a channel's timer, and returns how many further timers the work counts as.
+func (m *Machine) fireChannel(on core.Object) (extra int64) {
+	if m.channels.Resume(on) {
+		m.channelChanged(on, false)
+		return MaxTimersPerEntry
+	}
+	if work := m.channels.EndDelay(on); m.version >= core.VersionOfBacklogs {
+		extra = work - 1
+	}
+	m.markRunnable(on, core.SideRecv)
+	m.updateTimer(on)
+	return extra
 }
 
 // computeTimers returns the timers of all objects.
@@ -125,6 +143,7 @@ func (m *Machine) computeTimers() objectTimers {
 			timers.set(on, m.dueAt(on))
 		}
 	}
+	timers.set(channel.Trash(), m.dueAt(channel.Trash()))
 	for on, t := range m.idle.All() {
 		timers.set(on, t.at)
 	}

@@ -41,10 +41,8 @@ func Weight(c Command) int {
 		ops = mapCost(&c.Op)
 	case *List:
 		ops += min(max(c.Max, 1), maxListed)
-	case *DeleteObjects, *DeleteListed, *RevokeSessions, *Purge, *RedriveLetter, *RemoveJob, *SetChannelLimit:
-		ops = redriveCost
-	case *Revoke, *Sessions: // these read all holds of a session, or of all sessions
-		return maxWeight
+	case *DeleteObjects, *DeleteListed, *RevokeSessions, *Purge, *RedriveLetter, *RemoveJob, *SetChannelLimit, *Revoke, *Sessions:
+		return maxWeight // these may read all elements of a channel, or all holds of a session or of all sessions
 	}
 	return int(min(ops*OpWeight, maxWeight))
 }
@@ -55,7 +53,8 @@ const (
 	rangeCost    = 128 // reads table.MaxEntries entries
 	slotsCost    = 16  // rewrites a hold's slots
 	clearCost    = 256 // empties a map or a channel
-	redriveCost  = 512 // reads a dead-letter channel, and moves core.MaxRedrive elements
+
+	redriveCost = maxWeight / OpWeight // reads a dead-letter channel, and moves core.MaxRedrive elements
 )
 
 // cost returns an op's weight, in multiples of a simple op.
