@@ -35,7 +35,7 @@ func (r *harness) acknowledge(s core.SessionID) {
 
 // failMany turns n new elements of a channel into dead letters. The channel "dead" gets the capacity room.
 func (r *harness) failMany(s core.SessionID, name string, n, length, room int) {
-	r.frame(s, deadLettersTo(name, "dead"), resizeTo(channel.Named("dead"), room))
+	r.frame(s, deadLettersTo(name, "dead"), resizeTo(channel.Named(name), core.MaxCapacity), resizeTo(channel.Named("dead"), room))
 	r.sendMany(s, machine.Batch{Channel: name}, n, length)
 	receive := recvAny(name)
 	receive.Wait.Arms[0].Ack = true
