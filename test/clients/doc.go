@@ -1,8 +1,8 @@
 // Package clients is the conformance suite for clients that implement clients/README.md, in any language:
 //
 //   - TestVectors replays the scripts in clients/vectors against mock nodes.
-//   - TestFaults, TestLeaderFails, TestBulkSend, TestTLS, TestIntermediateCA and TestCertificateExpires run a
-//     client against real coordd processes.
+//   - TestFaults, TestLeaderFails, TestStopDuringFailover, TestBulkSend, TestTLS, TestIntermediateCA and
+//     TestCertificateExpires run a client against real coordd processes.
 //   - TestLoss checks what a loss, a shutdown and a close do to running work, for every way to acquire an object.
 //   - TestRandomFaults runs all clients together under random network faults.
 //   - TestOneLock and TestOneQueue run the Go client together with all other clients while leaders are killed.
@@ -33,6 +33,8 @@
 //	get       name, timeout                                 held, with token and value: a queue delivery
 //	put       name, value, timeout                          ok
 //	send_all  name, values, timeout                         ok, with sent; a failure has sent and unknown
+//	work      name, concurrency                             ok, once a worker without a grace period has returned
+//	stop                                                    none; stops the worker with the same id
 //	count     name, file                                    ok, with token and value: increments the number in the
 //	                                                        file under the lock and returns the new value
 //	check     hold: the id of the command that got it       ok, or lost
@@ -48,6 +50,10 @@
 // a channel element). The driver then reports the final result, "ok" or "lost". If the client library
 // gives notice of a loss before then, the driver reports "cancelled" but keeps waiting for the command.
 // It must therefore tell its client not to end the process (rule K30).
+//
+// A worker's job succeeds unless it has one of three values. "fail" throws an error whose text resembles that of a
+// full cluster. "lock" acquires the lock with the queue's name, and wraps any error in another one. "wait" reports
+// "running" and returns after a notice.
 //
 // A failed command reports one of the following results, with the error text in the "message" field:
 //

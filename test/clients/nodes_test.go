@@ -50,6 +50,7 @@ var messages = map[string]struct{ request, response proto.Message }{
 	"channels:receive":     {&coordv1.ReceiveRequest{}, &coordv1.ReceiveResponse{}},
 	"channels:acknowledge": {&coordv1.AcknowledgeRequest{}, &coordv1.AcknowledgeResponse{}},
 	"channels:nack":        {&coordv1.NackRequest{}, &coordv1.NackResponse{}},
+	"channels:giveback":    {&coordv1.GiveBackRequest{}, &coordv1.GiveBackResponse{}},
 }
 
 // normalize decodes a body as the server does, and returns all its fields in the server's spelling.

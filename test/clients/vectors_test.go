@@ -165,7 +165,7 @@ func TestVectorsCoverRules(t *testing.T) {
 		documented[string(m[1])] = true
 	}
 	// Each client tests these rules itself. K29 needs TLS; see TestStandbyConnection.
-	for _, rule := range []string{"K11", "K12", "K13", "K14", "K15", "K16", "K17", "K19", "K20", "K21", "K22", "K23", "K24", "K25", "K26", "K29"} {
+	for _, rule := range []string{"K11", "K12", "K13", "K15", "K16", "K17", "K19", "K20", "K21", "K22", "K23", "K24", "K25", "K26", "K29"} {
 		named[rule] = true
 	}
 	for _, v := range readVectors(t) {

@@ -1,5 +1,6 @@
 // The driver for the TypeScript client. ../doc.go describes the protocol.
 
+import { once } from "node:events";
 import { readdirSync, statSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
@@ -18,6 +19,8 @@ const FAILURES = {
 let client;
 /** The holds by id, each with the function that ends its work and a promise for that end. */
 const works = new Map();
+/** The AbortControllers of workers, by id. */
+const stops = new Map();
 
 function write(command, result, fields) {
   console.log(JSON.stringify({ result, id: command.id, ...fields }));
@@ -68,6 +71,15 @@ const commands = {
   async send_all(command, options) {
     return { sent: await client.queue(command.name).sendAll(command.values, options) };
   },
+  work(command) {
+    const { id, name, concurrency } = command;
+    stops.set(id, new AbortController());
+    return client.queue(name).work({ concurrency, signal: stops.get(id).signal, grace: 0 }, async ({ value, signal }) => {
+      if (value === "fail") throw new Error("the cluster is low on patience");
+      if (value === "lock") await client.locks.request(name, () => {}).catch((cause) => Promise.reject(new Error("cannot lock", { cause })));
+      if (value === "wait") await Promise.all([once(signal, "abort"), write(command, "running")]);
+    });
+  },
   count({ name, file }) {
     return client.locks.request(name, async (lock) => {
       const value = Number(await readFile(file, "utf8")) + 1;
@@ -98,6 +110,7 @@ async function run(command) {
 for await (const line of createInterface({ input: process.stdin })) {
   const command = JSON.parse(line);
   if (["release", "ack", "nack"].includes(command.do)) works.get(command.id).end(command.do);
+  else if (command.do === "stop") stops.get(command.id).abort();
   else void run(command);
 }
 process.exit();

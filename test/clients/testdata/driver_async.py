@@ -16,6 +16,7 @@ class Driver:
         """Start without a client."""
         self._client = None
         self._holds = {}  # by id
+        self._stops = {}  # by the id of a worker
         self._events = {}  # by id; each queue gets the notice of a loss, and the command that ends the work
         self._tasks = set()
 
@@ -27,6 +28,8 @@ class Driver:
             command = json.loads(line)
             if command["do"] in protocol.ENDINGS:
                 self._events[command["id"]].put_nowait(command["do"])
+            elif command["do"] == "stop":
+                self._stops[command["id"]].set()
             else:
                 task = asyncio.create_task(self._run(command))
                 self._tasks.add(task)
@@ -77,6 +80,23 @@ class Driver:
     async def _do_send_all(self, command):
         queue = self._client.queue(command["name"])
         return {"sent": await queue.send_all(command["values"], timeout=command.get("timeout"))}
+
+    async def _do_work(self, command: dict) -> None:
+        async def handle(job: coordd.aio.Delivery) -> None:
+            if job.value == "fail":
+                raise RuntimeError(protocol.JOB_ERROR)
+            if job.value == "wait":
+                protocol.write(command, "running")
+                await job.sleep(3600)
+            if job.value == "lock":
+                try:
+                    async with self._client.lock(command["name"]):
+                        pass
+                except coordd.Error as error:
+                    raise RuntimeError("cannot lock") from error
+
+        stop = self._stops[command["id"]] = asyncio.Event()
+        await self._client.queue(command["name"]).work(handle, command.get("concurrency", 1), stop=stop, grace=0)
 
     async def _do_count(self, command):
         async with self._client.lock(command["name"]) as hold:

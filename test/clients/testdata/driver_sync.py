@@ -17,6 +17,7 @@ class Driver:
         """Start without a client."""
         self._client = None
         self._holds = {}  # by id
+        self._stops = {}  # by the id of a worker
         self._events = {}  # by id; each queue gets the notice of a loss, and the command that ends the work
 
     def serve(self):
@@ -25,6 +26,8 @@ class Driver:
             command = json.loads(line)
             if command["do"] in protocol.ENDINGS:
                 self._events[command["id"]].put(command["do"])
+            elif command["do"] == "stop":
+                self._stops[command["id"]].set()
             elif command["do"] == "block":
                 self._run(command)
             else:
@@ -74,6 +77,23 @@ class Driver:
     def _do_send_all(self, command):
         jobs = self._client.queue(command["name"])
         return {"sent": jobs.send_all(command["values"], timeout=command.get("timeout"))}
+
+    def _do_work(self, command: dict) -> None:
+        def handle(job: coordd.Delivery) -> None:
+            if job.value == "fail":
+                raise RuntimeError(protocol.JOB_ERROR)
+            if job.value == "wait":
+                protocol.write(command, "running")
+                job.sleep(3600)
+            if job.value == "lock":
+                try:
+                    with self._client.lock(command["name"]):
+                        pass
+                except coordd.Error as error:
+                    raise RuntimeError("cannot lock") from error
+
+        stop = self._stops[command["id"]] = threading.Event()
+        self._client.queue(command["name"]).work(handle, command.get("concurrency", 1), stop=stop, grace=0)
 
     def _do_count(self, command):
         with self._client.lock(command["name"]) as hold:

@@ -20,6 +20,8 @@ _FAILURES = [
 
 ENDINGS = ("release", "ack", "nack")
 
+JOB_ERROR = "the cluster is low on patience"  # resembles the error of a full cluster
+
 
 def write(command, result, **fields):
     """Write a result with one system call, so that the lines of threads do not mix."""
