@@ -244,7 +244,7 @@ BAD_ARGUMENTS = {
     "short idle timeout": (ValueError, lambda client: client.semaphore("x", idle_timeout=0.5)),
     "release of nothing": (ValueError, lambda client: client.semaphore("x").release(0)),
     "no parties": (ValueError, lambda client: client.barrier("x", 0)),
-    "large queue": (ValueError, lambda client: client.queue("x", 65_537)),
+    "large queue": (ValueError, lambda client: client.queue("x", 1_048_577)),
     "NaN as an item": (ValueError, lambda client: client.queue("x").put(math.nan)),
     "negative delay": (ValueError, lambda client: client.queue("x").put(1, delay=-1)),
     "negative rate": (ValueError, lambda client: client.limiter("x", -1)),

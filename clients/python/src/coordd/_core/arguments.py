@@ -6,6 +6,7 @@ import sys
 import unicodedata
 from collections.abc import Iterable, Mapping
 
+from ..errors import Refused
 from . import codec
 from .messages import Json, encode, format_duration
 from .operations import Channel, Holdable
@@ -13,7 +14,7 @@ from .operations import Channel, Holdable
 _MAX_IDLE_TIMEOUT = 3660 * 86_400
 _MAX_KEEP = 3_660 * 86_400  # seconds
 _MAX_NAME = 256  # bytes
-_MAX_CAPACITY = 65_536
+_DEFAULT_CAPACITY, _MAX_CAPACITY = 65_536, 1_048_576
 _MAX_REASON = 1_024  # bytes
 _MAX_KEY = 1_024  # bytes
 _MAX_LOCKS = 1_024
@@ -67,6 +68,21 @@ def failure_reason(reason: str | BaseException) -> str:
     return valid_text(text).encode()[:_MAX_REASON].decode(errors="ignore")
 
 
+def limit_error(reason: str | BaseException) -> Refused | None:
+    """Return a LIMIT error that caused a failure, if there is one. The text of an error is never considered."""
+    pending: list[object] = [reason]
+    seen: set[int] = set()  # a chain can have a cycle, and exceptions need not be hashable
+    while pending:
+        if isinstance(error := pending.pop(), Refused) and error.reason == "LIMIT":
+            return error
+        if isinstance(error, BaseException) and id(error) not in seen:
+            seen.add(id(error))
+            pending += error.__context__, error.__cause__
+            if isinstance(error, BaseExceptionGroup):
+                pending += error.exceptions
+    return None
+
+
 def durations(**seconds: float) -> Json:
     """Return the fields for those times that are not 0."""
     return {field: format_duration(check_seconds(field, time)) for field, time in seconds.items() if time}
@@ -110,8 +126,9 @@ def candidate(name: str, value: str, options: Json) -> Holdable:
 
 
 def channel(name: str, maxsize: int) -> Channel:
-    """Describe a queue. As in the standard library, a size of 0 or less is the largest one."""
-    return Channel(check_name(name), check_count("maxsize", maxsize, _MAX_CAPACITY) if maxsize > 0 else _MAX_CAPACITY)
+    """Describe a queue. A size of 0 or less, which is unbounded in the standard library, selects the default."""
+    capacity = check_count("maxsize", maxsize, _MAX_CAPACITY) if maxsize > 0 else _DEFAULT_CAPACITY
+    return Channel(check_name(name), capacity)
 
 
 def key_bytes(key: str) -> bytes:
