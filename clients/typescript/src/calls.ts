@@ -128,6 +128,11 @@ export class Calls {
     return this.#pool.who();
   }
 
+  /** See Pool.requeued. */
+  requeued(): Promise<void> {
+    return this.#pool.requeued();
+  }
+
   throwIfClosed(): void {
     this.#closed.throwIfAborted();
   }
@@ -259,6 +264,7 @@ export class Calls {
       if (!session) continue;
       const requestId = session.nextRequestId();
       session.persistent = call.shared ?? false;
+      session.receives = call.path === "channels:receive";
       // The mark comes first, because the close of the client reaches the session before this call has noticed it.
       const markUnused = (): void => void (session.unused = requestId);
       if (call.giveBack) markUnused();

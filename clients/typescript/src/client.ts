@@ -119,6 +119,9 @@ export class Client {
    * held until that code finishes or the process exits. All other holds are released immediately.
    *
    * This method waits up to two seconds for running code to finish. For a grace period, use `shutdown`.
+   *
+   * If the cluster is unavailable, it keeps trying to requeue jobs and withdraw pending receives for one TTL (at least
+   * 10 s, at most 30 s). It emits a warning if it cannot.
    */
   close(...extra: []): Promise<void> {
     // Other arguments are allowed, because this method can be an event listener.

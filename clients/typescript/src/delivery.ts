@@ -1,6 +1,6 @@
 import type { Grant } from "./calls.js";
 import * as check from "./check.js";
-import { messageOf } from "./errors.js";
+import { isError, isRefusal, limitErrorOf, messageOf, type RefusedError } from "./errors.js";
 import { Hold } from "./hold.js";
 import { ignore } from "./waiting.js";
 
@@ -21,6 +21,8 @@ export class Delivery<T> extends Hold {
   readonly token: bigint;
   /** @internal Whether the program has rejected the attempt, and the element is still in its queue. */
   failed = false;
+  /** @internal The LIMIT error that caused the failure. */
+  limit: RefusedError | undefined;
 
   /** @internal */
   constructor(
@@ -43,16 +45,30 @@ export class Delivery<T> extends Hold {
   }
 
   /**
-   * Marks this attempt as failed. If `permanent` is true, the element moves to the dead-letter queue. That option
-   * requires a retry policy with a dead-letter queue.
+   * Marks this attempt as failed. Pass the error as `reason` if you have one. If it is, or was caused by, a RefusedError
+   * with the reason `LIMIT`, the attempt does not count.
+   *
+   * If `permanent` is true, the element moves to the dead-letter queue. That option requires a retry policy with a
+   * dead-letter queue.
    */
-  async nack(reason = "", options?: { permanent?: boolean | undefined }): Promise<void> {
-    if (typeof reason !== "string") throw new TypeError(`reason must be a string, not ${check.show(reason)}`);
-    const permanent = check.flag("permanent", check.options(options, ["permanent"]).permanent);
-    const { read } = new TextEncoder().encodeInto(reason, new Uint8Array(MAX_REASON_BYTES));
-    const shortened = Buffer.from(reason.slice(0, read)).toString();
+  async nack(reason: string | Error = "", options?: { permanent?: boolean | undefined }): Promise<void> {
+    if (typeof reason !== "string" && !isError(reason)) throw new TypeError(`reason must be a string or an Error, not ${check.show(reason)}`);
+    await this.fail(reason, check.flag("permanent", check.options(options, ["permanent"]).permanent));
+  }
+
+  /** @internal Like `nack`, but accepts anything that can be thrown. It sets `failed` and `limit` before it waits. */
+  async fail(error: unknown, permanent = false): Promise<void> {
     this.failed = true;
-    await this.settle("channels:nack", "delivery", { reason: shortened, permanent });
+    this.limit = permanent ? undefined : limitErrorOf(error);
+    const text = messageOf(error);
+    const { read } = new TextEncoder().encodeInto(text, new Uint8Array(MAX_REASON_BYTES));
+    const body = { reason: Buffer.from(text.slice(0, read)).toString(), permanent };
+    try {
+      await this.settle("channels:nack", "delivery", this.limit ? { ...body, over_limit: true } : body);
+    } catch (refusal) {
+      if (!this.limit || !isRefusal(refusal, "INVALID")) throw refusal;
+      await this.settle("channels:nack", "delivery", body); // coordd 0.5.0 does not know over_limit
+    }
     this.failed = !permanent;
   }
 
@@ -75,7 +91,7 @@ export class Delivery<T> extends Hold {
       result = await callback(this);
     } catch (error) {
       // If this fails too, the release gives the element back.
-      if (!this.released) await this.nack(messageOf(error)).catch(ignore);
+      if (!this.released) await this.fail(error).catch(ignore);
       throw error;
     }
     if (!this.released && !this.failed) await this.ack();

@@ -143,9 +143,27 @@ export function isRefusal(error: unknown, ...reasons: string[]): error is Refuse
   return error instanceof RefusedError && reasons.includes(error.reason);
 }
 
+/** @internal Also recognizes errors from another realm. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || Error.isError(value);
+}
+
+/** @internal Returns a LIMIT error that caused a failure, if there is one. The text of an error is never considered. */
+export function limitErrorOf(failure: unknown): RefusedError | undefined {
+  const errors = new Set([failure]); // the loop also visits what it adds, but only once
+  for (const each of errors) {
+    if (isRefusal(each, "LIMIT")) return each;
+    if (!isError(each)) continue;
+    // An AggregateError has `errors`, and a SuppressedError has `error` and `suppressed`.
+    const { cause, errors: members, error, suppressed } = each as Error & Record<string, unknown>;
+    for (const inner of [cause, members, error, suppressed].flat()) errors.add(inner);
+  }
+  return undefined;
+}
+
 /** @internal Returns the text of anything that was thrown. */
 export function messageOf(error: unknown): string {
   if (error instanceof AggregateError && error.message === "") return error.errors.map(messageOf).join(", ");
-  if (error instanceof Error || Error.isError(error)) return typeof error.message === "string" ? error.message : inspect(error.message);
+  if (isError(error)) return typeof error.message === "string" ? error.message : inspect(error.message);
   return typeof error === "string" ? error : inspect(error); // String fails for an object without a prototype
 }

@@ -139,7 +139,6 @@ export abstract class Hold {
   /** @internal Makes the end of a delivery cost no attempt, even if the client is closed first. */
   protected markUnused(): void {
     const { session, requestId } = this.#grant;
-    Object.assign(this.#releaseRequest.body, { unused: true });
     if (!session.loss() || session.loss() === "closed") session.unused = requestId;
   }
 
@@ -191,7 +190,7 @@ export abstract class Hold {
     await this.#end(false);
   }
 
-  /** @internal Called if the hold has outlasted the grace period of a shutdown. */
+  /** @internal Called if a shutdown or a close interrupts the work under the hold. */
   protected cutOff(): void {}
 
   #look(): HoldLostError | undefined {
@@ -202,6 +201,7 @@ export abstract class Hold {
   /** Gives notice that the client is closing, and reports whether work may still be running under the hold (rule K31). */
   #keep(timedOut: boolean): boolean {
     if (this.released || !(this.#inUse || timedOut)) return false;
+    this.cutOff();
     this.#notify("closed");
     return true;
   }
@@ -253,7 +253,8 @@ export abstract class Hold {
     if (needsRelease) session.pauseRenewals();
     try {
       await this.#lastChange;
-      if (this.#loss ?? session.loss()) throw new SessionLost();
+      const requeue = needsRelease && session.unused !== undefined; // closing the session does that, even through a failover
+      if (requeue || this.#loss || session.loss()) throw new SessionLost();
       if (needsRelease) {
         await session.send(this.#releaseRequest);
         session.resumeRenewals();

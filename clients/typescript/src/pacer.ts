@@ -1,52 +1,48 @@
+import { Cancellation } from "./cancellation.js";
 import { monotonic } from "./clock.js";
 
-const SHORTEST_PAUSE = 100;
+export const FIRST_INTERVAL = 100;
 
-/** Slows a worker down from a failure until its next success: it admits one job after each pause (rule K14). */
+/** Lets a worker retry one job per interval, from a failure until its next success (rule K32). */
 export class Pacer {
-  /** 0 unless the worker is failing. */
-  #pause = 0;
-  /** A worker that has never succeeded may be broken from its start. */
-  #limit = Infinity;
-  #next = 0;
+  /** In ms, and 0 unless the worker is backing off. */
+  interval = 0;
+  /** Aborts when the current backoff ends. */
+  recovered = new Cancellation();
+  /** Whether the latest failure was caused by the session limit. */
+  lacksSessions = false;
+  #end = 0;
 
-  /** A `longestPause` of 0 disables the backoff. */
-  constructor(private readonly longestPause: number) {}
+  /** A `maxInterval` of 0 disables the backoff. */
+  constructor(private readonly maxInterval: number) {}
 
-  /** The current interval between jobs, in ms. */
-  get pause(): number {
-    return this.#pause;
-  }
-
-  get failing(): boolean {
-    return this.#pause > 0;
-  }
-
-  /** The ms until it admits a job. */
+  /** The rest of the current interval, in ms. */
   get remaining(): number {
-    return Math.max(this.#next - monotonic(), 0);
+    return Math.max(this.#end - monotonic(), 0);
   }
 
   succeeded(): void {
-    this.#pause = this.#next = 0;
-    this.#limit = SHORTEST_PAUSE;
+    if (this.interval === 0) return;
+    this.interval = this.#end = 0;
+    this.recovered.abort();
+    this.recovered = new Cancellation();
   }
 
-  /** A retry that fails again says little about the worker, so it prolongs the pauses less than a first attempt. */
-  failed(attempt: number): void {
-    this.#limit = Math.min(Math.max(attempt === 1 ? 4 * this.#limit : this.#limit, attempt * SHORTEST_PAUSE), this.longestPause);
-    this.#begin(Math.max(this.#pause, SHORTEST_PAUSE));
+  /** If fresh jobs restarted the interval, steady arrivals would starve the retries. */
+  failed(attempt: number, lacksSessions: boolean): void {
+    this.lacksSessions = lacksSessions;
+    if (attempt > 1 || this.interval === 0) this.#restart(this.interval || FIRST_INTERVAL);
   }
 
-  /** Reports whether a job may begin now. It may not if the worker had asked for it before a failure. */
-  admit(): boolean {
-    if (this.remaining > 0) return false;
-    if (this.failing) this.#begin(Math.min(2 * this.#pause, this.#limit));
+  /** Reports whether a job may run. `freshOnly` describes its receive, and an old node might have ignored it. */
+  admit(attempt: number, freshOnly: boolean): boolean {
+    if (this.remaining > 0) return attempt === 1;
+    if (this.interval > 0 && (attempt > 1 || !freshOnly)) this.#restart(2 * this.interval);
     return true;
   }
 
-  #begin(pause: number): void {
-    this.#pause = Math.min(pause, this.longestPause);
-    this.#next = monotonic() + this.#pause;
+  #restart(interval: number): void {
+    this.interval = Math.min(interval, this.maxInterval);
+    this.#end = monotonic() + this.interval;
   }
 }

@@ -3,15 +3,16 @@
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { onAbort, type Signal } from "./cancellation.js";
-import { clearTimeout, elapsedSince, setTimeout } from "./clock.js";
+import { clearTimeout, elapsedSince, setImmediate, setTimeout } from "./clock.js";
 import { Deadline, type Loss } from "./deadline.js";
 import { CoorddError, RefusedError, UnavailableError } from "./errors.js";
+import { Throttle } from "./loops.js";
 import { duration, type Lease } from "./protocol.js";
 import { Renewer } from "./renewer.js";
 import { Session } from "./session.js";
 import type { Settings } from "./settings.js";
 import type { Transport } from "./transport.js";
-import { briefly, Waiters } from "./waiting.js";
+import { briefly, keepAlive, Waiters } from "./waiting.js";
 
 const MAX_IDLE = 16;
 const MAX_OPENING = 8;
@@ -27,6 +28,8 @@ export class Pool {
   readonly #idle = new Map<Session, NodeJS.Timeout>();
   readonly #waiters = new Waiters<Session>();
   readonly #closing = new Set<Promise<void>>();
+  readonly #requeues = new Map<Session, Promise<void>>();
+  readonly #requeueReports = new Throttle();
   #renewer: Renewer | undefined;
   #renewerTimer: NodeJS.Timeout | undefined;
   #opening = 0;
@@ -72,9 +75,15 @@ export class Pool {
   async discard(session: Session): Promise<void> {
     this.#removeIdle(session);
     const closing = briefly(session.close(this.settings.ttl));
+    if (session.requeued && !this.#requeues.has(session)) this.#requeues.set(session, this.#watchRequeue(session));
     this.#closing.add(closing);
     await closing;
     this.#closing.delete(closing);
+  }
+
+  /** Waits until discarded sessions have returned their jobs and withdrawn their receives, or have given up (rule K5). */
+  async requeued(): Promise<void> {
+    await Promise.all(this.#requeues.values());
   }
 
   /**
@@ -87,12 +96,26 @@ export class Pool {
     await briefly(Promise.all([...sessions.map(({ closed }) => closed), ...this.#closing]));
     const jobs = [...this.#live.values()].filter(({ unused }) => timedOut && unused !== undefined);
     await Promise.all(jobs.map((session) => this.discard(session)));
+    await this.requeued();
     clearTimeout(this.#renewerTimer);
     if (this.#renewer && this.#live.size === 0) await briefly(this.#renewer.close()); // the thread ends only after a lookup that it has begun
   }
 
   loseAll(loss: Loss): void {
     for (const session of this.#live.values()) session.lose(loss);
+  }
+
+  /** Keeps the process alive during a requeue, and reports its failure. */
+  async #watchRequeue(session: Session): Promise<void> {
+    const letExit = keepAlive();
+    const failure = await session.requeued;
+    if (failure !== undefined && this.#requeueReports.allow()) {
+      const effect = "a job may be delayed until the lease expires, and lose an attempt";
+      process.emitWarning(`could not requeue a job or withdraw a receive, so ${effect}: ${failure}`, "CoorddWarning");
+      await new Promise((resolve) => setImmediate(resolve)); // Node prints it later, and the program might exit next
+    }
+    this.#requeues.delete(session);
+    letExit();
   }
 
   #removeIdle(session: Session): void {

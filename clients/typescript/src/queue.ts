@@ -1,6 +1,6 @@
 // A queue is a channel of the cluster with the codec json, whose elements are always acknowledged.
 
-import { type Call, type Calls, orNull } from "./calls.js";
+import { type Call, type Calls, type Grant, orNull } from "./calls.js";
 import * as check from "./check.js";
 import { Delivery, type Received } from "./delivery.js";
 import { isRefusal, QueueClosedError } from "./errors.js";
@@ -12,15 +12,16 @@ import { duration } from "./protocol.js";
 import { Sender } from "./sender.js";
 import { Trace } from "./tracing.js";
 import { ignore, sleep } from "./waiting.js";
-import { Worker } from "./worker.js";
+import { type ReceiveFields, Worker } from "./worker.js";
 
-const MAX_CAPACITY = 65_536;
+const DEFAULT_CAPACITY = 65_536;
+const MAX_CAPACITY = 1_048_576;
 const MAX_CONCURRENCY = 10_000;
 const LONGEST_DELAY = 366 * check.DAY;
 const PUT_OPTIONS = [...WAIT, "delay"] as const;
 
 export interface QueueOptions {
-  /** The maximum number of elements, from 1 to 65,536. All clients must use the same capacity. Default: 65,536. */
+  /** The maximum number of elements, from 1 to 1,048,576. All clients must use the same capacity. Default: 65,536. */
   capacity?: number | undefined;
 }
 
@@ -51,7 +52,7 @@ export interface WorkOptions {
    * Default: 20 s.
    */
   grace?: number | undefined;
-  /** The longest pause between jobs while they keep failing, in ms. Use 0 to disable the backoff. Default: 10 s. */
+  /** The longest interval between retries while jobs keep failing, in ms. Use 0 to disable the backoff. Default: 10 s. */
   maxWorkerBackoff?: number | undefined;
 }
 
@@ -65,7 +66,7 @@ export class Queue<T = unknown> {
   constructor(calls: Calls, name: string, options?: QueueOptions) {
     this.#calls = calls;
     this.name = check.name("the queue name", name);
-    this.capacity = check.integer("capacity", check.options(options, ["capacity"]).capacity ?? MAX_CAPACITY, 1, MAX_CAPACITY);
+    this.capacity = check.integer("capacity", check.options(options, ["capacity"]).capacity ?? DEFAULT_CAPACITY, 1, MAX_CAPACITY);
   }
 
   /**
@@ -133,13 +134,14 @@ export class Queue<T = unknown> {
   /**
    * Runs the callback for each element. The worker keeps retrying while the cluster is unavailable. It calls `ack` if
    * the callback succeeds and `nack` if the callback throws. It calls neither if the callback has already acknowledged
-   * or returned the job. The worker backs off while its jobs keep failing. If the queue has a different capacity, the
-   * worker adopts it.
+   * or returned the job. While its jobs keep failing, the worker still runs new jobs, but slows down its retries. If the
+   * queue has a different capacity, the worker adopts it.
    *
    * The promise resolves when the queue is closed and empty, or when `signal` or `Client.shutdown` stops the worker.
    * Jobs that fail during the shutdown are requeued. A job whose signal has aborted is never acknowledged, unless it
    * calls `ack` itself. The promise can also reject with a RefusedError or a ClientClosedError, or with an
-   * UnavailableError if the cluster was replaced. It settles only after all callbacks have finished.
+   * UnavailableError if the cluster was replaced. It settles only after all callbacks have finished. During a failover,
+   * it also waits for the new leader; see `Client.close`.
    */
   work(callback: (job: Delivery<T>) => unknown): Promise<void>;
   work(options: WorkOptions, callback: (job: Delivery<T>) => unknown): Promise<void>;
@@ -152,7 +154,7 @@ export class Queue<T = unknown> {
       grace: graceOf(grace),
       maxBackoff: check.number("maxWorkerBackoff (ms)", maxWorkerBackoff, 0, check.DAY),
       capacity: this.capacity,
-      receive: (call, priority, capacity) => this.#receive(call, priority, capacity),
+      receive: (call, fields, onReceived) => this.#receive(call, fields, onReceived),
       callback,
     });
     await worker.run(check.signal(signal));
@@ -242,18 +244,20 @@ export class Queue<T = unknown> {
     await this.#calls.change(this.#call("set the retry policy of", "setretrypolicy", { policy })).catch(rethrow);
   }
 
-  #receive(wait: Partial<Call>, priority?: number, capacity = this.capacity): Promise<Delivery<T>> {
+  #receive(wait: Partial<Call>, fields: ReceiveFields = {}, onReceived: (attempt: number) => void = ignore): Promise<Delivery<T>> {
     const { name } = this;
     const call: Call = {
-      ...this.#call("delivery from", "receive", { acknowledge: true, priority, capacity }),
-      queue: [name, priority],
+      ...this.#call("delivery from", "receive", { acknowledge: true, ...fields }),
+      queue: [name, fields.priority, fields.fresh_only],
       subject: { kind: "chan", name, mode: "receive" },
       ...wait,
     };
     const advice = "the element was returned to the queue, and a retry policy can dead-letter it";
-    return this.#calls
-      .acquire(call, (received: Received, grant) => new Delivery(grant, received, decode(call.what, received.element, advice) as T))
-      .catch(rethrow);
+    const deliver = (received: Received, grant: Grant): Delivery<T> => {
+      onReceived(Number(received.attempt));
+      return new Delivery(grant, received, decode(call.what, received.element, advice) as T);
+    };
+    return this.#calls.acquire(call, deliver).catch(rethrow);
   }
 
   #call(action: string, verb: string, fields: object): Call {

@@ -3,13 +3,17 @@
 import { Cancellation, type Signal } from "./cancellation.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { type Deadline, type Loss, LOSSES } from "./deadline.js";
-import { isRefusal } from "./errors.js";
+import { isRefusal, messageOf, RefusedError } from "./errors.js";
 import type { Lease } from "./protocol.js";
 import type { Renewer } from "./renewer.js";
-import type { Request, Transport } from "./transport.js";
+import { ClusterChanged, type Request, type Transport } from "./transport.js";
 import { afterSilence, ignore, sleep } from "./waiting.js";
 
 const CLOSE_RETRY_INTERVAL = 1000;
+
+/** A requeue is retried for one TTL, within these limits. Even a short lease survives an election. */
+const MIN_REQUEUE_WAIT = 10_000;
+const MAX_REQUEUE_WAIT = 30_000;
 
 /** Thrown by a request whose session is lost. It reaches the program only as the cause of another error. */
 export class SessionLost extends Error {}
@@ -25,6 +29,10 @@ export class Session {
   keep: ((timedOut: boolean) => boolean) | undefined;
   /** The id of a call whose grant is given back as unused before the close, so that it costs no attempt and no minimum hold. */
   unused: string | undefined;
+  /** Whether its latest call receives an element. */
+  receives = false;
+  /** Set by `close` if it returns a job or withdraws a receive. It resolves to the cause of a failure, or to undefined. */
+  requeued: Promise<string | undefined> | undefined;
   /** The lock delay of its hold in ms, which the cluster applies only if the lease expires without a close. */
   lockDelay = 0;
   /** Whether its requests are repeated beyond the outage limit, until the session is lost. */
@@ -134,18 +142,43 @@ export class Session {
 
   async #close(ttl: number): Promise<void> {
     if (this.lockDelay > 0 && (this.loss() === "expired" || this.loss() === "unrenewed")) return;
-    const limit = new Cancellation();
-    const cancel = afterSilence(ttl, (error) => limit.abort(error));
-    const send = async (path: string, fields?: object): Promise<void> => {
-      const request = { path, body: JSON.stringify({ lease: this.lease, ...fields }), signal: limit, cluster: this.#cluster };
-      // Until a new token lets the client close the session, its abandoned call could still be granted.
-      while (isRefusal(await this.transport.send(request).catch((error: unknown) => error), "UNAUTHENTICATED")) {
-        await sleep(CLOSE_RETRY_INTERVAL, limit).catch(ignore);
+    const end = monotonic() + ttl;
+    if (this.unused !== undefined) {
+      const fields = { delivery: this.unused, unused: true };
+      if (this.receives) await (this.requeued = this.#requeue(fields, Math.min(Math.max(ttl, MIN_REQUEUE_WAIT), MAX_REQUEUE_WAIT)));
+      else await this.#sendLast("channels:giveback", fields, ttl).catch(ignore);
+    }
+    await this.#sendLast("sessions:close", {}, end - monotonic()).catch(ignore);
+  }
+
+  async #requeue(fields: object, ms: number): Promise<string | undefined> {
+    try {
+      await this.#sendLast("channels:giveback", fields, ms, true);
+      return undefined;
+    } catch (error) {
+      if (isRefusal(error, "SESSION_OVER")) return this.loss() === "closed" ? "its session has ended" : undefined;
+      return error instanceof RefusedError || error instanceof ClusterChanged ? undefined : this.transport.unavailable(messageOf(error)).message;
+    }
+  }
+
+  /** Sends a request of a closing session, and retries it for up to `ms` milliseconds. */
+  async #sendLast(path: string, fields: object, ms: number, persistent = false): Promise<void> {
+    const signal = new Cancellation();
+    const cancel = afterSilence(ms, (error) => signal.abort(error));
+    const request = { path, body: JSON.stringify({ lease: this.lease, ...fields }), signal, cluster: this.#cluster, persistent };
+    try {
+      for (;;) {
+        try {
+          return void (await this.transport.send(request));
+        } catch (error) {
+          // Until a new token lets the client close the session, its abandoned call could still be granted.
+          if (!isRefusal(error, "UNAUTHENTICATED")) throw error;
+        }
+        await sleep(CLOSE_RETRY_INTERVAL, signal);
       }
-    };
-    if (this.unused !== undefined) await send("channels:giveback", { delivery: this.unused, unused: true });
-    await send("sessions:close");
-    cancel();
+    } finally {
+      cancel();
+    }
   }
 
   /** Notices the deadline in this thread too, so that a loss does not depend on the renewal thread. */

@@ -54,7 +54,7 @@ test("wrong arguments throw or reject, and name the argument", async () => {
   assert.throws(() => client.semaphore("s"), /limit must be a number, not undefined/);
   assert.throws(() => client.semaphore("s", 1.5), /limit must be an integer/);
   assert.throws(() => client.election("\udc00"), /lone surrogate/);
-  assert.throws(() => client.queue("q", { capacity: 0 }), /capacity must be from 1 to 65536/);
+  assert.throws(() => client.queue("q", { capacity: 0 }), /capacity must be from 1 to 1048576/);
   assert.throws(() => client.limiter("l", { rate: NaN, burst: 1 }), /rate must be from 0/);
   assert.throws(() => client.limiter("l"), /rate must be a number/);
 

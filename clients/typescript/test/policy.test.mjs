@@ -6,7 +6,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { ClientClosedError, RefusedError, UnavailableError } from "coordd";
-import { Pacer } from "../dist/pacer.js";
 import { actionFor } from "../dist/policy.js";
 import { events, startNode, unreachable, until, vectors } from "./cluster.mjs";
 
@@ -113,15 +112,7 @@ test("a worker adopts the stored capacity, and survives a resize", async (t) => 
   assert.equal((await api(`objects:describe?kind=chan&name=${name}`)).description.limit, "3");
 });
 
-test("maxWorkerBackoff limits or disables the pause, and is named in a report", async (t) => {
-  for (const [longest, wanted] of [[0, [0, 0, 0]], [20, [20, 20, 20]], [250, [100, 200, 250]]]) {
-    const pacer = new Pacer(longest);
-    pacer.failed(1);
-    for (const pause of wanted) {
-      assert.deepEqual([pacer.pause, pacer.failing], [pause, pause > 0]);
-      await until(() => pacer.admit());
-    }
-  }
+test("maxWorkerBackoff is named in a report", async (t) => {
   const [queue, failures] = [connect(t).queue("backoff"), events(t, "failed")];
   await queue.put(1);
   await queue.close();
