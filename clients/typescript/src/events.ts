@@ -1,7 +1,10 @@
 // The events of rule K11. Each has a channel of node:diagnostics_channel, such as coordd:retry.
 
 import { type Channel, channel } from "node:diagnostics_channel";
+import { monotonic } from "./clock.js";
 import { CoorddError } from "./errors.js";
+
+const REPORT_INTERVAL = 60_000;
 
 /**
  * The message types of the `coordd:*` diagnostics channels. Nodes are identified by `host:port`. If its channel has no
@@ -35,6 +38,17 @@ const warnings: { [Name in keyof Events]?: (message: Events[Name]) => string } =
   restored: ({ node, cluster }) => `switched to the restored cluster ${cluster} at ${node}`,
   failed: ({ object, reason, error }) => `${object}: ${(Error.isError(error) && !(error instanceof CoorddError) && error.stack) || reason}`,
 };
+
+/** @internal Limits the reports of a recurring problem to one per minute. */
+export class Throttle {
+  #next = 0;
+
+  allow(): boolean {
+    if (monotonic() < this.#next) return false;
+    this.#next = monotonic() + REPORT_INTERVAL;
+    return true;
+  }
+}
 
 /** @internal */
 export function publish<Name extends keyof Events>(name: Name, message: Events[Name]): void {

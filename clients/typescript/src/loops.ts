@@ -2,28 +2,15 @@
 
 import type { Calls } from "./calls.js";
 import { onAbort, type Signal } from "./cancellation.js";
-import { clearTimeout, monotonic, setTimeout } from "./clock.js";
+import { clearTimeout, setTimeout } from "./clock.js";
 import { messageOf } from "./errors.js";
-import { publish } from "./events.js";
+import { publish, Throttle } from "./events.js";
 import type { Hold } from "./hold.js";
 import { actionFor } from "./policy.js";
 import { backoff, sleep } from "./waiting.js";
 
-const REPORT_INTERVAL = 60_000;
-
 export function reportFailure(object: string, error: unknown): void {
   publish("failed", { object, reason: messageOf(error), error });
-}
-
-/** Limits the reports of a recurring problem to one per minute. */
-export class Throttle {
-  #next = 0;
-
-  allow(): boolean {
-    if (monotonic() < this.#next) return false;
-    this.#next = monotonic() + REPORT_INTERVAL;
-    return true;
-  }
 }
 
 /** Applies the error policy to the requests of one long-running call (rule K24). */

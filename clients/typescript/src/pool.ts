@@ -6,7 +6,7 @@ import { onAbort, type Signal } from "./cancellation.js";
 import { clearTimeout, elapsedSince, setImmediate, setTimeout } from "./clock.js";
 import { Deadline, type Loss } from "./deadline.js";
 import { CoorddError, RefusedError, UnavailableError } from "./errors.js";
-import { Throttle } from "./loops.js";
+import { Throttle } from "./events.js";
 import { duration, type Lease } from "./protocol.js";
 import { Renewer } from "./renewer.js";
 import { Session } from "./session.js";

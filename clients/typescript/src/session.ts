@@ -3,7 +3,7 @@
 import { Cancellation, type Signal } from "./cancellation.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { type Deadline, type Loss, LOSSES } from "./deadline.js";
-import { isRefusal, messageOf, RefusedError } from "./errors.js";
+import { isRefusal, messageOf, RefusedError, WrongCluster } from "./errors.js";
 import type { Lease } from "./protocol.js";
 import type { Renewer } from "./renewer.js";
 import { ClusterChanged, type Request, type Transport } from "./transport.js";
@@ -157,7 +157,8 @@ export class Session {
       return undefined;
     } catch (error) {
       if (isRefusal(error, "SESSION_OVER")) return this.loss() === "closed" ? "its session has ended" : undefined;
-      return error instanceof RefusedError || error instanceof ClusterChanged ? undefined : this.transport.unavailable(messageOf(error)).message;
+      if (error instanceof RefusedError || error instanceof ClusterChanged || error instanceof WrongCluster) return undefined;
+      return this.transport.unavailable(messageOf(error)).message;
     }
   }
 
@@ -169,7 +170,8 @@ export class Session {
     try {
       for (;;) {
         try {
-          return void (await this.transport.send(request));
+          await this.transport.send(request);
+          return;
         } catch (error) {
           // Until a new token lets the client close the session, its abandoned call could still be granted.
           if (!isRefusal(error, "UNAUTHENTICATED")) throw error;

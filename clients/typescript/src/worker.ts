@@ -5,8 +5,9 @@ import { Cancellation, onAbort, type Signal, withSignals } from "./cancellation.
 import { clearTimeout, setTimeout } from "./clock.js";
 import type { Delivery } from "./delivery.js";
 import { ClientClosedError, CoorddError, isRefusal, QueueClosedError, type RefusedError } from "./errors.js";
+import { Throttle } from "./events.js";
 import { Undecodable } from "./json.js";
-import { Loop, reportFailure, runWithGrace, Throttle } from "./loops.js";
+import { Loop, reportFailure, runWithGrace } from "./loops.js";
 import { FIRST_INTERVAL, Pacer } from "./pacer.js";
 import { ignore, Waiters } from "./waiting.js";
 

@@ -58,7 +58,7 @@ test("close leaves a hold to its `await using` block", async (t) => {
   await other.locks.acquire("using", { timeout: 60_000 });
 });
 
-test("close leaves a delivery to the body of its loop", async (t) => {
+test("close leaves a delivery to the body of its loop, and then requeues it", async (t) => {
   const [client, other] = [connect(t, { ttl: 600_000 }), connect(t).queue("loop")];
   await other.put(1);
   for await (const job of client.queue("loop")) {
@@ -67,5 +67,5 @@ test("close leaves a delivery to the body of its loop", async (t) => {
     assert.equal(await other.get({ ifAvailable: true }), null);
     break;
   }
-  assert.equal((await other.get({ timeout: 60_000 })).attempt, 2);
+  assert.equal((await other.get({ timeout: 60_000 })).attempt, 1);
 });

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { ClientClosedError, RefusedError, UnavailableError } from "coordd";
 import { actionFor } from "../dist/policy.js";
-import { events, startNode, unreachable, until, vectors } from "./cluster.mjs";
+import { events, startNode, unreachable, vectors } from "./cluster.mjs";
 
 const { api, connect, endpoint, startProxy } = await startNode();
 const errorLine = (reason) => `${JSON.stringify({ error: { code: 9, status: "", reason } })}\n`;
