@@ -29,7 +29,7 @@ type Finding struct {
 
 // Diagnose explains why an object is unavailable. It first reports any deadlock that blocks the
 // object, and what the object's holders are waiting for. It then describes the state of each holder.
-// Finally, it reports any other reason why the waiters are blocked.
+// Finally, it reports any other reason why the waiters are blocked, unless [DiagnoseQueue] has a better one.
 func Diagnose(x *coordv1.ExplainObjectResponse, g Graphs) (all []Finding) {
 	d := x.GetDescription()
 	if f := g.Deadlock(d); f.Cycle != 0 {
@@ -46,6 +46,7 @@ func Diagnose(x *coordv1.ExplainObjectResponse, g Graphs) (all []Finding) {
 		case p.GetRevoked():
 			add(Warning, "An operator has revoked the hold, but the client has not released it yet.")
 		case past == nil || inSet || p.GetPolling():
+		case d.GetKind() == coordv1.Kind_KIND_CHAN: // its waiters are not waiting for a running job to end
 		case held > max(time.Second, 2*past.GetLongest().AsDuration()) && d.GetWaiting() > 0:
 			add(Warning, "This hold has lasted "+Duration(held)+", far longer than any recent hold. The expected wait times exclude the time until it is released.")
 		case held > past.GetLongest().AsDuration():
@@ -54,7 +55,7 @@ func Diagnose(x *coordv1.ExplainObjectResponse, g Graphs) (all []Finding) {
 			add(Detail, "This hold has lasted longer than 90% of recent holds.")
 		}
 	}
-	if text := waitReason(d); text != "" {
+	if text := waitReason(d); text != "" && DiagnoseQueue(x.GetQueue()) == nil {
 		all = append(all, Finding{Severity: Info, Text: text})
 	}
 	return all

@@ -100,7 +100,7 @@ func Ending(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
 	switch r {
 	case coordv1.EndReason_END_REASON_RELEASED:
 		if kind == coordv1.Kind_KIND_CHAN {
-			return "given back", ""
+			return "failed or requeued", ""
 		}
 		return "released", ""
 	case coordv1.EndReason_END_REASON_ACKNOWLEDGED:

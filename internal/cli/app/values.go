@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"encoding/base64"
 	"unicode/utf8"
 
@@ -44,13 +45,8 @@ type DeadLetterJSON struct {
 	Reason   string `json:"reason"`
 }
 
-// ReasonText formats a dead letter's failure reason, sanitized for terminal output.
-func ReasonText(reason string) string {
-	if reason == "" {
-		return "no reason was given"
-	}
-	return humanize.Sanitize(reason)
-}
+// ReasonText formats a dead letter's failure reason as one line, sanitized for terminal output.
+func ReasonText(reason string) string { return cmp.Or(humanize.OneLine(reason), "no reason was given") }
 
 // IsAre returns "is" if n is 1, and "are" otherwise.
 func IsAre(n int) string {
