@@ -93,6 +93,15 @@ func WithOutcome(err error) error {
 	return f
 }
 
+// WithUpgradeHint converts the error from a node that is too old to have a method into a Failure that advises an
+// upgrade. Other errors are returned unchanged.
+func WithUpgradeHint(action string, err error) error {
+	if s := status.Convert(err); s.Code() == codes.Unimplemented && !strings.HasPrefix(s.Message(), httpStatusPrefix) {
+		return &Failure{Action: action, Reason: NotUpgraded, Hint: UpgradeHint, Code: ExitRefused}
+	}
+	return err
+}
+
 // httpStatusPrefix begins gRPC's error for a response from a proxy or another HTTP server.
 const httpStatusPrefix = "unexpected HTTP status code received from server: "
 

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
@@ -28,15 +26,6 @@ func openNodes(a *app.App) (*app.Nodes, error) {
 		a.Timeout = app.Duration(defaultTimeout)
 	}
 	return a.OpenNodes()
-}
-
-// withUpgradeHint converts the error from a node that is too old to have UsageService into a Failure that
-// advises an upgrade. Other errors are returned unchanged.
-func withUpgradeHint(action string, err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return &app.Failure{Action: action, Reason: app.NotUpgraded, Hint: app.UpgradeHint, Code: app.ExitRefused}
-	}
-	return err
 }
 
 // clientFlags holds the flags that select a client.

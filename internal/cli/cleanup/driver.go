@@ -1,12 +1,9 @@
 package cleanup
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -149,26 +146,13 @@ func (d *driver) plannedWork() (sum int64) {
 }
 
 // asks reports whether to prompt for confirmation, which requires a terminal and the absence of --yes.
-func (d *driver) asks() bool {
-	stdin, isFile := d.Stdin.(*os.File)
-	return !d.yes && isFile && app.IsTerminal(stdin) && app.IsTerminal(d.Stderr)
-}
+func (d *driver) asks() bool { return !d.yes && d.CanConfirm() }
 
 func (d *driver) confirm(ctx context.Context) error {
-	switch {
-	case d.asks() && d.plannedWork() > 0:
-		fmt.Fprint(d.Stderr, "This cannot be undone. Continue? [y/N] ")
-		line, err := bufio.NewReader(d.ReadStdin(ctx)).ReadString('\n')
-		if err != nil {
-			fmt.Fprintln(d.Stderr)
-		}
-		if err != nil || !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))) {
-			return &app.Failure{Action: d.action, Reason: "not confirmed, so nothing was changed", Code: app.ExitFailed}
-		}
-	case !d.asks() && !d.yes && !d.unattended:
-		return &app.Failure{Action: d.action, Reason: "nothing was changed, because confirmation requires a terminal", Hint: "add --yes", Code: app.ExitUsage}
+	if d.yes || d.asks() && d.plannedWork() == 0 || !d.asks() && d.unattended {
+		return nil
 	}
-	return nil
+	return d.Confirm(ctx, d.action)
 }
 
 // carryOut executes all parts, and accumulates the results in d.done.
@@ -211,7 +195,7 @@ func (d *driver) call(ctx context.Context, p *part, token string, progress *app.
 		step = out.GetProgress()
 		d.answered = d.answered || err == nil || app.ReasonOf(err) == coordv1.Reason_REASON_NO_LEADER
 		d.done.AtLeast = d.done.AtLeast || token != "" && err != nil // even a rejected call may have committed some steps
-		return withUpgradeHint(d.action, err)
+		return app.WithUpgradeHint(d.action, err)
 	}, func(f *app.Failure) bool {
 		retry := d.answered && (f.IsOutage() || app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNKNOWN_OUTCOME)
 		if retry {

@@ -96,6 +96,9 @@ func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
 // which to start.
 func deletePart(kind app.Resource, prefix, from string) *part {
 	p := &part{noun: kind.Name, scope: "with the prefix " + humanize.QuoteFull(prefix)}
+	if kind.Kind == coordv1.Kind_KIND_CHAN {
+		p.scope += ", including all elements"
+	}
 	p.call = func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {
 		r, err := c.DeleteObjects(ctx, &coordv1.DeleteObjectsRequest{Kind: kind.Kind, Prefix: prefix, FromName: &from, PageToken: token})
 		if next := r.GetNextName(); next != "" {

@@ -56,7 +56,7 @@ func showUsage(ctx context.Context, a *app.App, req *coordv1.GetUsageRequest) er
 	var out *coordv1.GetUsageResponse
 	err = nodes.Call(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		out, err = coordv1.NewUsageServiceClient(conn).GetUsage(ctx, req)
-		return withUpgradeHint(action, err)
+		return app.WithUpgradeHint(action, err)
 	})
 	if err != nil {
 		return err
