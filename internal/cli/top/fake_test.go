@@ -89,7 +89,8 @@ var busyCluster = map[string]string{
 			holder {session_id: 10 seq: 3 token: 41 ANN note: "release 1.4$" for {seconds: 300} ttl {seconds: 15}}}}
 		objects {session_waits: true longest_wait {seconds: 3} summary {kind: KIND_LIMITER name: "api$" waiting: 1 bucket {rate: 10 burst: 20} tokens: -4}}
 		objects {session_holds: true summary {kind: KIND_SEMAPHORE name: "ビルド$" holders: 2 limit: 4 held: 3 holder {session_id: 11 BOB for {seconds: 9}}}}
-		objects {session_holds: true dead_letter: "jobs.dead$" dead_letters: 2 summary {kind: KIND_CHAN name: "jobs$" limit: 100 held: 7 delayed: 1 stored: true}}`,
+		objects {session_holds: true dead_letter: "jobs.dead$" dead_letters: 2 summary {kind: KIND_CHAN name: "jobs$" limit: 100 held: 7 delayed: 1 stored: true}
+			queue {ready: 6 delayed: 1 dead_letter: "jobs.dead$" dead_letters: 2 oldest_age {seconds: 200}}}`,
 	"GetObject": `now {seconds: 1000}
 		explanation {
 			hold_times {count: 12 median {seconds: 40} p90 {seconds: 90} longest {seconds: 200}}

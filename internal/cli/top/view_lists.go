@@ -57,11 +57,13 @@ func (p *page) queues(s *snapshot) {
 	p.objectList(s, "channel", []column{
 		{title: "NAME", name: true},
 		{title: "ELEMENTS", number: true},
-		{title: "UNACKED", number: true, optional: 4},
-		{title: "DELAYED", number: true, optional: 3},
-		{title: "WAITING", number: true, optional: 1},
-		{title: "DEAD", number: true},
-		{title: "DEAD LETTERS IN", name: true, optional: 2},
+		{title: "RUNNING", number: true, optional: 3},
+		{title: "DELAYED", number: true, optional: 5},
+		{title: "WAITING", number: true, optional: 4},
+		{title: "OLDEST", number: true, optional: 1},
+		{title: "DEAD", number: true, optional: 2},
+		{title: "DEAD LETTERS IN", name: true, optional: 6},
+		{title: "PROBLEMS", roomy: true},
 	}, func(f *coordv1.FoundObject) []string {
 		o := f.GetSummary()
 		elements := humanize.Count(o.GetHeld()) + "/" + humanize.Count(o.GetLimit())
@@ -72,7 +74,14 @@ func (p *page) queues(s *snapshot) {
 		if f.GetDeadLetter() != "" {
 			dead = quote(f.GetDeadLetter())
 		}
-		return []string{quote(o.GetName()), elements, holderCount(o), count(o.GetDelayed()), count(o.GetWaiting()), count(f.GetDeadLetters()), dead}
+		problems := cmp.Or(humanize.QueueProblems(f.GetQueue()), "-")
+		if f.GetQueue() == nil && o.GetLimit() > 0 {
+			problems = "unknown" // the node is too old
+		}
+		return []string{
+			quote(o.GetName()), elements, holderCount(o), count(o.GetDelayed()), count(o.GetWaiting()),
+			duration(f.GetQueue().GetOldestAge()), count(f.GetDeadLetters()), dead, problems,
+		}
 	})
 }
 
@@ -91,7 +100,7 @@ func (p *page) objectList(s *snapshot, noun string, columns []column, cells func
 	var rows []tableRow
 	for _, f := range found {
 		st := stylePlain
-		if f.GetDeadLetters() > 0 && s.query.view == viewQueues {
+		if f.GetDeadLetters() > 0 && s.query.view == viewQueues || slices.ContainsFunc(humanize.DiagnoseQueue(f.GetQueue()), needsAttention) {
 			st = styleWarning
 		}
 		if s.inCycle(f.GetSummary()) || f.GetShards().GetUnowned() > 0 {
@@ -101,6 +110,8 @@ func (p *page) objectList(s *snapshot, noun string, columns []column, cells func
 	}
 	p.addList(columns, rows)
 }
+
+func needsAttention(f humanize.QueueFinding) bool { return f.Severity >= humanize.Warning }
 
 func (s *snapshot) inCycle(o *coordv1.ObjectSummary) bool {
 	i := slices.IndexFunc(s.contention.GetObjects(), func(c *coordv1.ContendedObject) bool { return c.GetKind() == o.GetKind() && c.GetName() == o.GetName() })
@@ -128,7 +139,8 @@ func holderCount(o *coordv1.ObjectSummary) string {
 	return count(o.GetHolders())
 }
 
-// holderOrState returns the HOLDER OR STATE cell: the object's state, followed by its holder or the number of holders.
+// holderOrState returns the HOLDER OR STATE cell: a queue's problems, the object's state, and its holder or the
+// number of holders.
 func holderOrState(f *coordv1.FoundObject) string {
 	if f.GetShards() != nil {
 		return humanize.FoundShards(f)
@@ -145,7 +157,7 @@ func holderOrState(f *coordv1.FoundObject) string {
 	case h != nil:
 		holder = humanize.Party(h)
 	}
-	return cmp.Or(joinWords(state, holder), "-")
+	return cmp.Or(joinWords(humanize.QueueProblems(f.GetQueue()), state, holder), "-")
 }
 
 // joinWords joins the parts that are not empty with commas.

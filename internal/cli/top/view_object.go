@@ -6,6 +6,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 // object shows one object with its holders, its queue, its dead letters and its history.
@@ -23,17 +24,40 @@ func (p *page) object(s *snapshot) {
 		state = humanize.State(d)
 	}
 	p.print(styleHeading, capitalize(objectName(q.kind, q.name))+": "+state)
+	hold, holders, waiters := "hold", "Holders", "Queue"
+	if q.kind == coordv1.Kind_KIND_CHAN {
+		hold, holders, waiters = "attempt", "Running jobs", "Waiting clients"
+		p.queueStatus(q.name, x.GetQueue())
+	}
 	if t := x.GetHoldTimes(); t != nil {
-		p.print(stylePlain, fmt.Sprintf("Hold times: median %s, 90%% within %s, longest %s (%s)",
-			duration(t.GetMedian()), duration(t.GetP90()), duration(t.GetLongest()), plural(t.GetCount(), "hold")))
+		p.print(stylePlain, fmt.Sprintf("%s times: median %s, 90%% within %s, longest %s (%s)",
+			capitalize(hold), duration(t.GetMedian()), duration(t.GetP90()), duration(t.GetLongest()), plural(t.GetCount(), hold)))
 	}
 	if next := x.GetExpectedWaitOfNext(); next != nil {
 		p.print(stylePlain, "A new call would wait "+humanize.Approximately(next.AsDuration())+".")
 	}
-	p.holders(d.GetHolders())
-	p.queue(q, x)
+	p.holders(holders, d.GetHolders())
+	p.queue(waiters, q, x)
 	p.deadLetters(s.object)
 	p.history(s.object)
+}
+
+// queueStatus shows the problems of a channel's queue, and its activity. q may be nil.
+func (p *page) queueStatus(name string, q *coordv1.QueueStatus) {
+	findings := humanize.DiagnoseQueue(q)
+	for _, f := range findings {
+		st := stylePlain
+		if needsAttention(f) {
+			st = styleWarning
+		}
+		p.print(st, f.Text+" "+f.Advice)
+	}
+	for _, line := range humanize.QueueActivity(q) {
+		p.print(stylePlain, line)
+	}
+	if findings != nil {
+		p.print(stylePlain, "For the commands, run: coordctl explain channel "+shell.Operand(name))
+	}
 }
 
 // partSubject returns the subject for a row on an object's page. Pass a zero session ID if the row refers to no
@@ -51,11 +75,11 @@ func (p *page) partySubject(party *coordv1.Party) *subject {
 	return p.partSubject(fmt.Sprint("call ", party.GetSessionId(), party.GetSeq(), party.GetSide()), party.GetSessionId(), humanize.Party(party))
 }
 
-func (p *page) holders(holders []*coordv1.Party) {
+func (p *page) holders(title string, holders []*coordv1.Party) {
 	if len(holders) == 0 {
 		return
 	}
-	p.heading("Holders" + when(len(holders) >= humanize.MaxHolders, fmt.Sprintf(" (the first %d)", len(holders))))
+	p.heading(title + when(len(holders) >= humanize.MaxHolders, fmt.Sprintf(" (the first %d)", len(holders))))
 	var rows []tableRow
 	for _, h := range holders {
 		about, st := p.partySubject(h), stylePlain
@@ -91,18 +115,19 @@ func partyText(party *coordv1.Party) string {
 		when(party.GetCount() > 1, "count "+count(party.GetCount())),
 		when(party.GetSide() == coordv1.Side_SIDE_SEND, "sends"),
 		when(party.GetSide() == coordv1.Side_SIDE_RECEIVE, "receives"),
-		when(party.GetPriority() != 0, fmt.Sprint("priority ", party.GetPriority())),
+		when(humanize.IsBackingOff(party), "backing off"),
+		when(party.GetPriority() != 0 && !humanize.IsBackingOff(party), fmt.Sprint("priority ", party.GetPriority())),
 		when(party.GetGroup() != "", "group "+quote(party.GetGroup())),
 	)
 	return when(details != "", "["+details+"] ") + humanize.Party(party) + when(party.GetValue() != "", ", value "+quote(party.GetValue()))
 }
 
-func (p *page) queue(q query, x *coordv1.ExplainObjectResponse) {
+func (p *page) queue(title string, q query, x *coordv1.ExplainObjectResponse) {
 	waiters := x.GetDescription().GetWaiters()
 	if len(waiters) == 0 {
 		return
 	}
-	p.heading("Queue" + rangeText(q, len(waiters), p.total))
+	p.heading(title + rangeText(q, len(waiters), p.total))
 	var rows []tableRow
 	for i, w := range waiters {
 		expected := "-"
@@ -129,7 +154,7 @@ func (p *page) deadLetters(o *coordv1.GetObjectResponse) {
 	p.heading(plural(o.GetDeadLetters(), "dead letter") + " in " + quote(p.about.deadLetter) + rangeText(query{}, len(first), o.GetDeadLetters()))
 	var rows []tableRow
 	for i, l := range first {
-		rows = append(rows, tableRow{[]string{count(l.GetAttempts()), cmp.Or(l.GetReason(), "-")}, stylePlain, p.partSubject(fmt.Sprint("dead ", i), 0, "")})
+		rows = append(rows, tableRow{[]string{count(l.GetAttempts()), cmp.Or(humanize.OneLine(l.GetReason()), "-")}, stylePlain, p.partSubject(fmt.Sprint("dead ", i), 0, "")})
 	}
 	p.addTable([]column{{title: "ATTEMPTS", number: true}, {title: "REASON"}}, rows)
 }

@@ -141,6 +141,27 @@ func TestObjectShowsDeadLetters(t *testing.T) {
 	u.sees("Send 30 dead letters back to channel jobs?")
 }
 
+func TestQueuesShowTheirProblems(t *testing.T) {
+	for queue, want := range map[string][]string{
+		`queue {ready: 3 oldest_age {seconds: 90}}`: {"1m30s - no workers", "no worker is running a job", "Start a worker.", "The oldest job is 1m30s old."},
+		`queue {ready: 3 running: 1}`:               {"workers busy", "All workers are busy", "Add workers"},
+		`queue {dead_letters: 2}`:                   {"dead letters", "has 2 dead letters", "coordctl explain channel jobs"},
+		`queue {ready: 3 failed: 3 waiting_receivers: 1 backing_off: 1 last_failure {reason: "Traceback\n\tmain.py\x1b[2J" ago {seconds: 4} who {name: "mailer"}}}`: {
+			"failing", "Attempts are failing", "failure was 4s ago", "mailer", "| Traceback | main.py\ufffd[2J",
+		},
+		``: {"unknown", "Channel jobs", "!coordctl explain"}, // from 0.5.0
+	} {
+		node := newNode("")
+		node.answers["SearchObjects"] = `total: 1 objects {summary {kind: KIND_CHAN name: "jobs" limit: 9 held: 3 stored: true} ` + queue + `}`
+		node.answers["GetObject"] = `explanation {description {kind: KIND_CHAN limit: 9 held: 3 stored: true} ` + queue + `}`
+		u := newUser(t, Config{}, node)
+		u.types("4")
+		u.sees(want[0])
+		u.types("Enter")
+		u.sees(want[1:]...)
+	}
+}
+
 func TestFirstViewShowsDeadlocks(t *testing.T) {
 	node := newNode("")
 	node.answers["SearchObjects"] = `total: 1 contended: 1 objects {summary {kind: KIND_LOCK name: "a" waiting: 2}}`
