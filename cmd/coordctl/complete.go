@@ -43,6 +43,7 @@ func argumentSources() map[string][]nameSource {
 	return map[string][]nameSource{
 		"lock": {lock}, "sem": {semaphore}, "elect": {election}, "shards": {semaphore}, "once": {objectsOf(coordv1.Kind_KIND_ONCE)}, "cron": {},
 		"send": {channel}, "recv": {channel}, "close": {channel}, "retry-policy": {channel}, "redrive": {channel}, "purge": {channel},
+		"job ls": {channel}, "job rm": {channel, jobIDs},
 		"limit":         {objectsOf(coordv1.Kind_KIND_LIMITER)},
 		"waitgroup run": {group}, "waitgroup add": {group}, "waitgroup done": {group}, "waitgroup wait": {group},
 		"map get": {table, mapKeys}, "map put": {table, mapKeys}, "map delete": {table, mapKeys}, "map list": {table}, "map watch": {table},
@@ -74,10 +75,14 @@ func completeArgument(a *app.App, sources []nameSource) cobra.CompletionFunc {
 		if slices.Contains(a.Args[:len(a.Args)-1], "--") {
 			return nil, cobra.ShellCompDirectiveDefault // after "--" comes the user's own command
 		}
-		if len(args) >= len(sources) {
+		i := len(args)
+		if strings.HasSuffix(cmd.Use, "...") { // the last argument can be repeated
+			i = min(i, len(sources)-1)
+		}
+		if i < 0 || i >= len(sources) {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		names, err := namesFrom(a, cmd, sources[len(args)], args, prefix)
+		names, err := namesFrom(a, cmd, sources[i], args, prefix)
 		if err != nil || len(names) > maxCompletions {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
@@ -225,6 +230,20 @@ func mapKeys(ctx context.Context, n *app.Nodes, before []string, _ string) (name
 		return err
 	})
 	return names, err
+}
+
+// jobIDs offers the IDs of the jobs in the channel given as the first argument, except those already given.
+func jobIDs(ctx context.Context, n *app.Nodes, before []string, _ string) (ids []string, err error) {
+	err = n.Call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		r, err := coordv1.NewUsageServiceClient(conn).ListJobs(ctx, &coordv1.ListJobsRequest{Name: before[0], PageSize: maxCompletions, Stale: true})
+		for _, j := range r.GetJobs() {
+			if r.GetNextPageToken() == "" && !slices.Contains(before[1:], j.GetId()) {
+				ids = append(ids, j.GetId())
+			}
+		}
+		return err
+	})
+	return ids, err
 }
 
 // sessionNames offers the ids of sessions, with the names of their clients.

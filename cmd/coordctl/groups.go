@@ -15,7 +15,7 @@ func groupCommands(root *cobra.Command) {
 		commands []string
 	}{
 		{"Run commands under coordination:", []string{"lock", "sem", "limit", "elect", "shards", "once", "cron"}},
-		{"Share work and data:", []string{"send", "recv", "close", "retry-policy", "redrive", "waitgroup", "map"}},
+		{"Share work and data:", []string{"send", "recv", "close", "retry-policy", "redrive", "job", "waitgroup", "map"}},
 		{"Inspect holders and waiters:", []string{"get", "describe", "explain", "top"}},
 		{"Operate a cluster:", []string{"status", "usage", "debug", "member", "session", "unlock", "delete", "purge", "snapshot", "upgrade", "cert", "token", "can-i", "bench"}},
 	} {
@@ -59,6 +59,9 @@ func commandSynonyms() map[string][]string {
 		"coordctl cron":           {"crontab", "schedule", "timer"},
 		"coordctl send":           {"publish", "push", "enqueue"},
 		"coordctl recv":           {"receive", "consume", "pop", "dequeue"},
+		"coordctl job":            {"jobs", "queue", "peek"},
+		"coordctl job ls":         {"get"},
+		"coordctl job rm":         {"del", "cancel"},
 		"coordctl waitgroup":      {"wg"},
 		"coordctl get":            {"ls", "list", "show"},
 		"coordctl delete":         {"del"},

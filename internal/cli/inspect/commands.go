@@ -9,6 +9,6 @@ import (
 // Commands returns the commands of this package.
 func Commands(a *app.App) []*cobra.Command {
 	return []*cobra.Command{
-		getCommand(a), describeCommand(a), explainCommand(a), topCommand(a), sessionCommand(a), unlockCommand(a), canICommand(a),
+		getCommand(a), describeCommand(a), explainCommand(a), topCommand(a), sessionCommand(a), unlockCommand(a), canICommand(a), jobCommand(a),
 	}
 }

@@ -29,14 +29,15 @@ to 100 holders and 100 waiters are listed. Empty columns are omitted. Also shown
 
   semaphore   slots and groups
   limiter     rate and tokens
-  channel     elements, senders, receivers, retry policy and the failure reasons of up to
-              ten dead letters
+  channel     elements, senders, receivers, retry policy, the age of the oldest job, the
+              latest failure, why jobs are not getting done, and the failure reasons of up
+              to ten dead letters
   waitgroup   the count
   once        the client running it, or its expiry time
   map         the number of entries
 
 With --stale, show one node's local state and log index. This works without a leader, but
-the output might be out of date and does not include the history.
+the output might be out of date and includes neither the history nor a channel's diagnosis.
 
 With -w, show the object again whenever its holders change, until interrupted. On a
 terminal, it also refreshes every five seconds. Add -o json to get one line per update.
@@ -87,7 +88,7 @@ func (d *describer) run(ctx context.Context, watch bool) (err error) {
 	if watch {
 		return d.Interruptible(ctx, d.watch)
 	}
-	desc, err := d.fetch(ctx)
+	desc, queue, err := d.fetch(ctx)
 	switch {
 	case isNotFound(err):
 		return notFoundFailure(ctx, d.nodes, d.action, d.name, []app.Resource{d.resource})
@@ -98,18 +99,23 @@ func (d *describer) run(ctx context.Context, watch bool) (err error) {
 	if err != nil {
 		return err
 	}
-	return d.print(desc, past)
+	return d.print(desc, queue, past)
 }
 
-// fetch returns the object's current state.
-func (d *describer) fetch(ctx context.Context) (desc *coordv1.Description, err error) {
+// fetch returns the object's current state. For a channel, it also returns the status of its queue, if available.
+func (d *describer) fetch(ctx context.Context) (desc *coordv1.Description, queue *coordv1.QueueStatus, err error) {
 	err = d.nodes.Call(ctx, d.action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		if d.resource.Kind == coordv1.Kind_KIND_CHAN && !d.stale {
+			r, err := coordv1.NewInspectServiceClient(conn).ExplainObject(ctx, &coordv1.ExplainObjectRequest{Kind: d.resource.Kind, Name: d.name})
+			desc, queue = r.GetDescription(), r.GetQueue()
+			return err
+		}
 		r, err := coordv1.NewInspectServiceClient(conn).DescribeObject(ctx,
 			&coordv1.DescribeObjectRequest{Kind: d.resource.Kind, Name: d.name, Stale: d.stale})
 		desc = r.GetDescription()
 		return err
 	})
-	return desc, err
+	return desc, queue, err
 }
 
 // fetchPast fetches the object's recent holds. Only the leader knows them, so it returns none with --stale.
@@ -137,7 +143,7 @@ func (d *describer) watch(ctx context.Context) error {
 // display returns the object's current state for "describe -w". If the object does not exist, display
 // returns an empty description with the given revision.
 func (d *describer) display(ctx context.Context, revision uint64) (display, error) {
-	desc, err := d.fetch(ctx)
+	desc, queue, err := d.fetch(ctx)
 	if isNotFound(err) {
 		desc, err = &coordv1.Description{Kind: d.resource.Kind, Name: d.name, Revision: revision}, nil
 	}
@@ -145,33 +151,33 @@ func (d *describer) display(ctx context.Context, revision uint64) (display, erro
 		return display{}, err
 	}
 	past, err := d.fetchPast(ctx)
-	return display{revision: desc.GetRevision(), json: newDescriptionJSON(desc, past), text: d.tables(desc, past)}, err
+	return display{revision: desc.GetRevision(), json: newDescriptionJSON(desc, queue, past), text: d.tables(desc, queue, past)}, err
 }
 
 // print prints the object in the format selected by -o.
-func (d *describer) print(desc *coordv1.Description, past []*coordv1.PastHold) error {
+func (d *describer) print(desc *coordv1.Description, queue *coordv1.QueueStatus, past []*coordv1.PastHold) error {
 	if d.Output == app.FormatJSON {
-		return d.PrintResult(newDescriptionJSON(desc, past), nil)
+		return d.PrintResult(newDescriptionJSON(desc, queue, past), nil)
 	}
-	return d.PrintText(d.tables(desc, past))
+	return d.PrintText(d.tables(desc, queue, past))
 }
 
-func (d *describer) tables(desc *coordv1.Description, past []*coordv1.PastHold) string {
+func (d *describer) tables(desc *coordv1.Description, queue *coordv1.QueueStatus, past []*coordv1.PastHold) string {
 	var b bytes.Buffer
-	d.writeObject(&b, desc)
+	d.writeObject(&b, desc, queue)
 	if !d.stale {
 		d.writeHistory(&b, past)
 	}
 	return b.String()
 }
 
-// writeObject writes an object's state, followed by tables of its holders and waiters.
-func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description) {
+// writeObject writes an object's state, followed by tables of its holders and waiters. queue may be nil.
+func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description, queue *coordv1.QueueStatus) {
 	fmt.Fprintf(b, "%s %s: %s\n", humanize.Kind(desc.GetKind()), humanize.QuoteFull(desc.GetName()), humanize.State(desc))
 	if d.stale {
 		fmt.Fprintf(b, "local state of one node, as of log index %d\n", desc.GetIndex())
 	}
-	d.writeRetries(b, desc)
+	d.writeChannel(b, desc, queue)
 	semaphore := desc.GetKind() == coordv1.Kind_KIND_SEMAPHORE
 	if len(desc.GetHolders()) > 0 {
 		t := newPagedTable(b)
@@ -224,7 +230,9 @@ func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
 
 func (d *describer) waiterRow(i int, p *coordv1.Party, kind coordv1.Kind) []string {
 	priority := "-"
-	if n := p.GetPriority(); n != 0 {
+	if humanize.IsBackingOff(p) {
+		priority = "backing off"
+	} else if n := p.GetPriority(); n != 0 {
 		priority = strconv.Itoa(int(n))
 	}
 	return []string{

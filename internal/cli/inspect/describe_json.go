@@ -35,6 +35,7 @@ type descriptionJSON struct {
 	SetAside    int64                `json:"set_aside,omitempty"`    // elements, included in Held
 	DeadLetters []app.DeadLetterJSON `json:"dead_letters,omitempty"` // among the first 10 elements
 	DueIn       string               `json:"due_in,omitempty"`       // time until a once expires, or the next delayed element is due
+	Queue       *queueJSON           `json:"queue,omitempty"`        // of a buffered channel
 }
 
 type pastHoldJSON struct {
@@ -53,7 +54,7 @@ type pastHoldJSON struct {
 	Revision  string            `json:"revision"`
 }
 
-func newDescriptionJSON(d *coordv1.Description, past []*coordv1.PastHold) descriptionJSON {
+func newDescriptionJSON(d *coordv1.Description, q *coordv1.QueueStatus, past []*coordv1.PastHold) descriptionJSON {
 	v := descriptionJSON{
 		Kind: humanize.Kind(d.GetKind()), Name: d.GetName(),
 		Index:    strconv.FormatUint(d.GetIndex(), 10),
@@ -63,9 +64,7 @@ func newDescriptionJSON(d *coordv1.Description, past []*coordv1.PastHold) descri
 		Holders: newPartyJSONs(d.GetHolders()), Waiters: newPartyJSONs(d.GetWaiters()), Waiting: d.GetWaiting(),
 		Bucket: newBucketJSON(d.GetBucket(), d.GetTokens()), Reserved: d.GetReserved(),
 		RetryPolicy: newRetryPolicyJSON(d.GetRetryPolicy()), Delayed: d.GetDelayed(), SetAside: d.GetSetAside(),
-	}
-	if d.GetDueIn() != nil {
-		v.DueIn = formatMillis(d.GetDueIn().AsDuration())
+		DueIn: formatOptional(d.GetDueIn()), Queue: newQueueJSON(q),
 	}
 	for _, l := range d.GetDeadLetters() {
 		v.DeadLetters = append(v.DeadLetters, app.DeadLetterJSON{Channel: l.GetChannel(), Attempts: l.GetAttempts(), Reason: l.GetReason()})

@@ -1,5 +1,6 @@
-// Package inspect implements the coordctl commands get, describe, explain, top, can-i, session and
-// unlock. Operators use them to inspect holders, waiters and permissions, and to revoke holds.
+// Package inspect implements the coordctl commands get, describe, explain, top, can-i, session,
+// unlock and job. Operators use them to inspect holders, waiters, jobs and permissions, to revoke holds,
+// and to remove jobs.
 //
 // These commands call the nodes directly, so they work even when no session can be opened. Package
 // humanize formats object state as text, and package top renders the live view.

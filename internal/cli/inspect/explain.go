@@ -20,11 +20,15 @@ func explainCommand(a *app.App) *cobra.Command {
 	var watch bool
 	cmd := &cobra.Command{
 		Use:   "explain [KIND] NAME [-w] [-o table|wide|json]",
-		Short: "Explain why an object is held, how long the wait may be, and what to do",
+		Short: "Explain why an object is held or a queue is stuck, and what to do",
 		Long: `Explain the state of an object in plain language. For a lock, semaphore or election, the
 output shows who holds it and why, whether the holder is alive, and who is waiting. It
 also reports deadlocks and blocked holders, estimates the wait from recent holds, and
 suggests what to do next.
+
+For a channel, the output says whether it has no workers, busy workers, failing attempts or
+dead letters. It shows the age of the oldest job and the latest failure, and gives the
+commands that repair the queue.
 
 Use the KIND "shards" for a shard set. The output lists each worker's shards and any
 shards that have no owner.
@@ -39,6 +43,7 @@ five seconds. With -w -o json, each explanation is printed on a single line.
 Exit codes: 0 success, 2 NAME matches objects of several kinds, 3 the object does not
 exist and has no recent history.`,
 		Example: `  coordctl explain deploy
+  coordctl explain channel jobs
   coordctl explain election cron -w
   coordctl explain shards mail -w
   coordctl explain 000000000000002a`,
@@ -126,7 +131,7 @@ func (e *explainer) text(x *explanation) string {
 		return s
 	}
 	var b bytes.Buffer
-	(&describer{App: e.App}).writeObject(&b, x.desc)
+	(&describer{App: e.App}).writeObject(&b, x.desc, nil) // the sentences already describe a queue
 	return s + "\n" + b.String()
 }
 
@@ -221,7 +226,11 @@ func (e *explainer) explainAbsent(ctx context.Context, session bool) (*explanati
 // explainFree explains an object that has no holders or waiters. The past argument contains its last hold, if known.
 func (e *explainer) explainFree(r app.Resource, past []*coordv1.PastHold) *explanation {
 	d := &coordv1.Description{Kind: r.Kind, Name: e.name}
-	x := &explanation{Object: new(newDescriptionJSON(d, past))}
+	x := &explanation{Object: new(newDescriptionJSON(d, nil, past))}
+	if r.Kind == coordv1.Kind_KIND_CHAN {
+		x.addf("There is no channel %s. An open channel is removed when it has neither elements nor waiting clients.", humanize.QuoteFull(e.name))
+		return x
+	}
 	if grantedInTurn(r.Kind) {
 		x.addf("Nobody holds %s %s, and nobody is waiting for it.", r.Name, humanize.QuoteFull(e.name))
 	} else {

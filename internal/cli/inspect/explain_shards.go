@@ -79,7 +79,7 @@ func explainShards(parts humanize.ShardParts) *explanation {
 	}
 	x := &explanation{Shards: app.NewShardSetJSON(s), set: s, desc: parts.Semaphore}
 	if x.desc != nil {
-		x.Object = new(newDescriptionJSON(x.desc, nil))
+		x.Object = new(newDescriptionJSON(x.desc, nil, nil))
 	}
 	x.addf("The set %s has %s.", humanize.QuoteFull(s.Name), s.Summary())
 	for _, f := range s.Findings() {

@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,7 +16,7 @@ const maxHoldersExplained = 3
 // explain builds the explanation for an existing object. Either graph may be nil.
 func (e *explainer) explain(r *coordv1.ExplainObjectResponse, waits *coordv1.GetWaitGraphResponse, graph *coordv1.GetContentionResponse) *explanation {
 	d := r.GetDescription()
-	x := &explanation{Object: new(newDescriptionJSON(d, nil)), HoldTimes: newHoldTimesJSON(r.GetHoldTimes()), desc: d}
+	x := &explanation{Object: new(newDescriptionJSON(d, r.GetQueue(), nil)), HoldTimes: newHoldTimesJSON(r.GetHoldTimes()), desc: d}
 	for _, w := range r.GetExpectedWaits() {
 		x.Waits = append(x.Waits, formatMillis(w.AsDuration()))
 	}
@@ -30,10 +29,14 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, waits *coordv1.Get
 	}
 	findings := humanize.Diagnose(r, humanize.Graphs{Waits: waits, Contention: graph, Names: objectsText})
 	x.addf("%s", holderSentence(d))
-	e.addSet(x, d, nil)
-	e.addRetries(x, d)
-	x.addHolders(d, findings)
-	x.addQueue(d)
+	isChannel := d.GetKind() == coordv1.Kind_KIND_CHAN
+	if isChannel {
+		x.addChannelState(d, r.GetQueue(), findings)
+	} else {
+		e.addSet(x, d, nil)
+		x.addHolders(d, findings)
+		x.addQueue(d)
+	}
 	for _, f := range findings {
 		if f.Cycle == 0 && (f.Holder == nil || f.WaitsFor != nil) {
 			x.addf("%s", f.Text)
@@ -44,6 +47,10 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, waits *coordv1.Get
 	}
 	if len(findings) > 0 && findings[0].Cycle != 0 {
 		e.addDeadlock(x, d, &deadlock{contention{graph}, findings[0].Cycle})
+		return x
+	}
+	if isChannel {
+		e.addChannelAdvice(x, d, r.GetQueue())
 		return x
 	}
 	x.addForecast(r)
@@ -125,8 +132,6 @@ func (x *explanation) addHolders(d *coordv1.Description, findings []humanize.Fin
 			return
 		case p.GetDelayed() != nil:
 			x.addf("The last holder was %s.", humanize.Party(p))
-		case kind == coordv1.Kind_KIND_CHAN:
-			x.addf("%s has held an unacknowledged element%s.", humanize.Party(p), sinceText(p))
 		case !grantedInTurn(kind):
 			x.addf("%s has been running the function%s.", humanize.Party(p), sinceText(p))
 		case kind == coordv1.Kind_KIND_SEMAPHORE || len(d.GetHolders()) > 1:
@@ -167,13 +172,6 @@ func (x *explanation) addQueue(d *coordv1.Description) {
 		return
 	case len(d.GetWaiters()) == 0: // the waiters' notes and values are too large for one response
 		x.addf("%s waiting.", clientsAre(int(n)))
-		return
-	case d.GetKind() == coordv1.Kind_KIND_CHAN:
-		for _, side := range []coordv1.Side{coordv1.Side_SIDE_SEND, coordv1.Side_SIDE_RECEIVE} {
-			if w := slices.DeleteFunc(slices.Clone(d.GetWaiters()), func(p *coordv1.Party) bool { return p.GetSide() != side }); len(w) > 0 {
-				x.addFirstWaiter(len(w), " to "+humanize.Side(side), w[0], "")
-			}
-		}
 		return
 	}
 	first := d.GetWaiters()[0]

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
@@ -24,6 +26,14 @@ func formatNonZero(n uint64) string {
 }
 
 func formatMillis(d time.Duration) string { return d.Round(time.Millisecond).String() }
+
+// formatOptional is like formatMillis, but returns "" if d is unset. The JSON output omits that.
+func formatOptional(d *durationpb.Duration) string {
+	if d == nil {
+		return ""
+	}
+	return formatMillis(d.AsDuration())
+}
 
 // clockTime formats t in local time, and includes the date unless t is recent.
 func clockTime(t time.Time) string {

@@ -83,11 +83,11 @@ func TestDescribeDelegatedLock(t *testing.T) {
 	d := busyLock(0).GetDescription()
 	d.Holders[0].Delegated = true
 	var b bytes.Buffer
-	(&describer{App: &app.App{}}).writeObject(&b, d)
+	(&describer{App: &app.App{}}).writeObject(&b, d, nil)
 	if !strings.Contains(b.String(), "delegated") {
 		t.Errorf("the table does not say that the lock is delegated:\n%s", b.String())
 	}
-	if got, err := json.Marshal(newDescriptionJSON(d, nil)); err != nil || !strings.Contains(string(got), `"delegated":true`) {
+	if got, err := json.Marshal(newDescriptionJSON(d, nil, nil)); err != nil || !strings.Contains(string(got), `"delegated":true`) {
 		t.Errorf("the JSON does not say that the lock is delegated: %s, %v", got, err)
 	}
 }

@@ -23,7 +23,7 @@ func TestPlacesOfRedisClients(t *testing.T) {
 	r.HoldTimes = &coordv1.HoldTimes{Count: 1, Median: seconds(5), P90: seconds(5), Longest: seconds(5)}
 	a := &app.App{}
 	x := (&explainer{App: a}).explain(r, nil, nil)
-	shown := strings.Join(x.Sentences, "\n") + "\n" + (&describer{App: a}).tables(d, nil)
+	shown := strings.Join(x.Sentences, "\n") + "\n" + (&describer{App: a}).tables(d, nil, nil)
 	for _, line := range []string{
 		`Lock deploy is reserved for Redis client 10.0.0.1:4711, since .*`,
 		`The client is polling and will acquire the lock on its next attempt. It loses its turn unless it retries within 1s \(session 0+1, through node n2\).`,
