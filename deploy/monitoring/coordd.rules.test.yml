@@ -540,8 +540,66 @@ tests:
           - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: jobs}
             exp_annotations:
               summary: 'Channel jobs in coordd cluster prod is 80% full'
-              description: 'Senders block when jobs is full. Add receivers, or make room with "coordctl send --resize" or "coordctl purge".'
+              description: 'Senders block when jobs is full. Run "coordctl explain channel" to see why. Add receivers, or make room with "coordctl send --resize".'
               runbook: 'docs/monitoring.md#coorddqueuealmostfull'
+
+  # Only the channels in "prod" have stopped moving.
+  - name: CoorddQueueStalled
+    interval: 1m
+    input_series:
+      # No workers, and a leader change.
+      - {series: 'coord_queue_stalled_seconds{job="coordd", cluster="prod", instance="n1:7602", channel="unserved"}', values: '0+60x8 stale'}
+      - {series: 'coord_queue_running{job="coordd", cluster="prod", instance="n1:7602", channel="unserved"}', values: '0x8 stale'}
+      - {series: 'coord_queue_stalled_seconds{job="coordd", cluster="prod", instance="n2:7602", channel="unserved"}', values: '_x10 600+60x20'}
+      - {series: 'coord_queue_running{job="coordd", cluster="prod", instance="n2:7602", channel="unserved"}', values: '_x10 0x20'}
+      # A worker fails its attempts and backs off.
+      - {series: 'coord_queue_stalled_seconds{job="coordd", cluster="prod", instance="n1:7602", channel="failing"}', values: '0+60x30'}
+      - {series: 'coord_queue_running{job="coordd", cluster="prod", instance="n1:7602", channel="failing"}', values: '0 0 1 0 0 1 0 0 1 0 0 1 0 0 1 0 0 1 0 0 1 0 0 1 0 0 1 0 0 1'}
+      # Attempts time out, so some are always running.
+      - {series: 'coord_queue_stalled_seconds{job="coordd", cluster="prod", instance="n1:7602", channel="timeouts"}', values: '0+60x30'}
+      - {series: 'coord_queue_running{job="coordd", cluster="prod", instance="n1:7602", channel="timeouts"}', values: '9 10 10 8 10 9 10 10 8 10 9 10 10 8 10 9 10 10 8 10 9 10 10 8 10 9 10 10 8 10'}
+      # Just within the threshold.
+      - {series: 'coord_queue_stalled_seconds{job="coordd", cluster="below", instance="n1:7602", channel="slow"}', values: '300x30'}
+      - {series: 'coord_queue_running{job="coordd", cluster="below", instance="n1:7602", channel="slow"}', values: '0x30'}
+      # Only delayed jobs. An empty channel has no series at all.
+      - {series: 'coord_queue_stalled_seconds{job="coordd", cluster="below", instance="n1:7602", channel="idle"}', values: '0x30'}
+      - {series: 'coord_queue_running{job="coordd", cluster="below", instance="n1:7602", channel="idle"}', values: '0x30'}
+      # An old backlog drains.
+      - {series: 'coord_queue_stalled_seconds{job="coordd", cluster="below", instance="n1:7602", channel="draining"}', values: '0 2 1 0 2 1 0 2 1 0 2 1 0 2 1 0 2 1 0 2 1 0 2 1 0 2 1 0 2 1'}
+      - {series: 'coord_queue_running{job="coordd", cluster="below", instance="n1:7602", channel="draining"}', values: '4 0 3 4 0 3 4 0 3 4 0 3 4 0 3 4 0 3 4 0 3 4 0 3 4 0 3 4 0 3'}
+      # Dead letters do not count as ready jobs.
+      - {series: 'coord_queue_stalled_seconds{job="coordd", cluster="below", instance="n1:7602", channel="jobs.dead"}', values: '0x30'}
+      - {series: 'coord_queue_running{job="coordd", cluster="below", instance="n1:7602", channel="jobs.dead"}', values: '0x30'}
+      # Healthy workers run long jobs, and more workers are added.
+      - {series: 'coord_queue_stalled_seconds{job="coordd", cluster="below", instance="n1:7602", channel="long"}', values: '0+60x30'}
+      - {series: 'coord_queue_running{job="coordd", cluster="below", instance="n1:7602", channel="long"}', values: '0 2x14 4x14'}
+      # Such workers are restarted once.
+      - {series: 'coord_queue_stalled_seconds{job="coordd", cluster="below", instance="n1:7602", channel="restarted"}', values: '0+60x30'}
+      - {series: 'coord_queue_running{job="coordd", cluster="below", instance="n1:7602", channel="restarted"}', values: '4x9 0 0 4x18'}
+    alert_rule_test:
+      - {alertname: CoorddQueueStalled, eval_time: 15m, exp_alerts: []}
+      - alertname: CoorddQueueStalled
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: unserved}
+            exp_annotations:
+              summary: 'coordd cluster prod: channel unserved has finished no job for 16m 0s'
+              description: 'Channel unserved has jobs ready, but it has no workers or their attempts are failing. Run "coordctl explain channel" to see the cause and the next step.'
+              runbook: 'docs/monitoring.md#coorddqueuestalled'
+          - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: failing}
+            exp_annotations:
+              summary: 'coordd cluster prod: channel failing has finished no job for 16m 0s'
+              description: 'Channel failing has jobs ready, but it has no workers or their attempts are failing. Run "coordctl explain channel" to see the cause and the next step.'
+              runbook: 'docs/monitoring.md#coorddqueuestalled'
+          - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: timeouts}
+            exp_annotations:
+              summary: 'coordd cluster prod: channel timeouts has finished no job for 16m 0s'
+              description: 'Channel timeouts has jobs ready, but it has no workers or their attempts are failing. Run "coordctl explain channel" to see the cause and the next step.'
+              runbook: 'docs/monitoring.md#coorddqueuestalled'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="CoorddQueueStalled", alertstate="firing", cluster="below"}[30m])
+        eval_time: 29m
+        exp_samples: []
 
   # "prod" has a leader change during the test.
   - name: CoorddQueueElementOld
@@ -558,7 +616,7 @@ tests:
           - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: jobs}
             exp_annotations:
               summary: 'coordd cluster prod: an element in channel jobs has been waiting for 1h 0m 1s'
-              description: 'Channel jobs has no receivers, or they are not keeping up. Run "coordctl describe channel" to list them.'
+              description: 'Channel jobs has no receivers, or they are not keeping up. Run "coordctl explain channel" to see why.'
               runbook: 'docs/monitoring.md#coorddqueueelementold'
 
   # "prod" has a leader change during the test.

@@ -206,8 +206,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Channel {{ $labels.channel }} in coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} is {{ $value | humanizePercentage }} full'
-          description: 'Senders block when {{ $labels.channel }} is full. Add receivers, or make room with "coordctl send --resize" or "coordctl purge".'
+          description: 'Senders block when {{ $labels.channel }} is full. Run "coordctl explain channel" to see why. Add receivers, or make room with "coordctl send --resize".'
           runbook: docs/monitoring.md#coorddqueuealmostfull
+
+      # Long jobs also finish rarely, but their number does not fall until one does. If it falls and no job has finished,
+      # an attempt has failed. "for" is longer than the range, so a single restart of the workers does not fire the alert.
+      - alert: CoorddQueueStalled
+        expr: |
+          max by (job, cluster, channel) (last_over_time(coord_queue_stalled_seconds[2m])) > 300
+          and on (job, cluster, channel) (min_over_time(coord_queue_running[5m]) == 0 or resets(coord_queue_running[5m]) > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }}: channel {{ $labels.channel }} has finished no job for {{ $value | humanizeDuration }}'
+          description: 'Channel {{ $labels.channel }} has jobs ready, but it has no workers or their attempts are failing. Run "coordctl explain channel" to see the cause and the next step.'
+          runbook: docs/monitoring.md#coorddqueuestalled
 
       - alert: CoorddQueueElementOld
         expr: max by (job, cluster, channel) (last_over_time(coord_queue_oldest_age_seconds[2m])) > 3600
@@ -215,7 +228,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }}: an element in channel {{ $labels.channel }} has been waiting for {{ $value | humanizeDuration }}'
-          description: 'Channel {{ $labels.channel }} has no receivers, or they are not keeping up. Run "coordctl describe channel" to list them.'
+          description: 'Channel {{ $labels.channel }} has no receivers, or they are not keeping up. Run "coordctl explain channel" to see why.'
           runbook: docs/monitoring.md#coorddqueueelementold
 
       - alert: CoorddDeadLetters
