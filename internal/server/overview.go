@@ -67,6 +67,10 @@ func parsePage(action, field string, offset, limit, maxLimit int32) (machine.Pag
 	return machine.Page{Offset: int64(offset), Limit: int64(size)}, err
 }
 
+// minBacklogAge is how long a job may be ready before its queue is listed first. It keeps the queues whose workers
+// keep up from moving up and down the list.
+const minBacklogAge = 2 * time.Second
+
 // SearchObjects implements coordv1.OverviewServiceServer.
 func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjectsRequest) (*coordv1.SearchObjectsResponse, error) {
 	const action = "search objects"
@@ -79,7 +83,7 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 		return nil, err
 	}
 	search := &query.ObjectSearch{
-		Scope: scope, Page: page, Session: core.SessionID(req.GetSessionId()),
+		Scope: scope, Page: page, Session: core.SessionID(req.GetSessionId()), MinBacklogAge: minBacklogAge,
 		Contains: query.NewSubstring(protocol.Clip(req.GetContains(), core.MaxName)),
 	}
 	if req.GetGroupShards() {

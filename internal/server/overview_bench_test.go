@@ -83,17 +83,7 @@ func BenchmarkOverview(b *testing.B) {
 			search := func(s query.ObjectSearch) func(machine.View) {
 				return func(v machine.View) { query.SearchObjects(v, &s) }
 			}
-			measure := func(name string, run func(machine.View)) {
-				b.Run(name, func(b *testing.B) {
-					b.ReportAllocs()
-					runtime.GC()
-					before := cpuMillis(b)
-					for b.Loop() {
-						run(m.machine.View(0))
-					}
-					b.ReportMetric((cpuMillis(b)-before)/float64(b.N), "cpu-ms/op")
-				})
-			}
+			measure := func(name string, run func(machine.View)) { measureQuery(b, m, name, run) }
 			measure("View", func(machine.View) {})
 			measure("objects", search(query.ObjectSearch{Page: first}))
 			measure("objects deep", search(query.ObjectSearch{Page: deep}))
@@ -105,6 +95,48 @@ func BenchmarkOverview(b *testing.B) {
 			measure("contention", func(v machine.View) { contentionOf(query.FindContention(v, &query.Scope{}, 0, protocol.ProcessOf)) })
 		})
 	}
+}
+
+// BenchmarkOverviewOfQueues measures the two parts of a search among a million jobs: finding the first page, and
+// reading the status of the queues on it.
+func BenchmarkOverviewOfQueues(b *testing.B) {
+	const jobs, jobsPerSession = 1_000_000, 50_000 // a session stores the result of each send
+	for _, channels := range []int{1, 10_000} {
+		b.Run(fmt.Sprint(channels, " channels"), func(b *testing.B) {
+			m := newFullMachine(b)
+			m.apply(&machine.SetChannelLimit{Size: 1 << 29})
+			for i := range jobs {
+				if i%jobsPerSession == 0 {
+					m.apply(&machine.Attach{Instance: 1, Epoch: 1, TTL: machine.MaxTTL})
+				}
+				send := core.Arm{On: protocol.Object(core.Channel, fmt.Sprint("jobs/", i%channels)), Side: core.SideSend, N: 1, Limit: core.MaxCapacity, Value: "job"}
+				m.applyOp(core.SessionID(1+i/jobsPerSession), machine.Op{Type: machine.OpWait, Wait: machine.Wait{Arms: []core.Arm{send}, Commit: core.CommitAny}})
+			}
+			search := &query.ObjectSearch{Page: machine.Page{Limit: pageDefault}, MinBacklogAge: minBacklogAge}
+			found := query.SearchObjects(m.machine.View(0), search).Objects
+			if n := found[len(found)-1].Properties.Held; n != int64(jobs/channels) {
+				b.Fatalf("a channel has %d jobs", n)
+			}
+			measureQuery(b, m, "search", func(v machine.View) { query.SearchObjects(v, search) })
+			measureQuery(b, m, "status", func(v machine.View) {
+				for i := range found {
+					v.Queue(found[i].On)
+				}
+			})
+		})
+	}
+}
+
+func measureQuery(b *testing.B, m *fullMachine, name string, run func(machine.View)) {
+	b.Run(name, func(b *testing.B) {
+		b.ReportAllocs()
+		runtime.GC()
+		before := cpuMillis(b)
+		for b.Loop() {
+			run(m.machine.View(0))
+		}
+		b.ReportMetric((cpuMillis(b)-before)/float64(b.N), "cpu-ms/op")
+	})
 }
 
 // cpuMillis returns the processor time that the process has used.

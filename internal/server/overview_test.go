@@ -199,6 +199,17 @@ func TestOverviewOfDeadLetters(t *testing.T) {
 	})
 }
 
+func TestSearchListsStuckQueuesFirst(t *testing.T) {
+	runScript(t, func(n *node, s *script) {
+		s.do(`Lock names:"a"`)
+		s.do(`Send name:"jobs" capacity:3`)
+		time.Sleep(2 * time.Second)
+		if got := foundText(answerTo(s.t, coordv1.NewOverviewServiceClient(n.conn).SearchObjects, ``)); got != "jobs a (2, 0)" {
+			s.t.Errorf("the search finds %s, want the channel first", got)
+		}
+	})
+}
+
 func TestOverviewHidesLimiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var rules []string

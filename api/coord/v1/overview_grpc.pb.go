@@ -42,6 +42,10 @@ type OverviewServiceClient interface {
 	// SearchObjects lists matching objects in the following order:
 	//
 	//   - Shard sets with an unowned shard, if group_shards is set.
+	//   - Queues that need attention: those with a job that has been ready for 2 s while none is
+	//     running, then those with failed jobs, with a backlog behind running jobs, and with dead
+	//     letters. Within each group, the longest comes first. Unless `kind` is set, at most 10 queues
+	//     are listed here. The node reads only a channel's first jobs to determine this order.
 	//   - Objects with waiters, longest wait first, except for the channels below.
 	//   - Channels on which only receivers are waiting, longest wait first.
 	//   - Objects without waiters, ordered by kind and name.
@@ -144,6 +148,10 @@ type OverviewServiceServer interface {
 	// SearchObjects lists matching objects in the following order:
 	//
 	//   - Shard sets with an unowned shard, if group_shards is set.
+	//   - Queues that need attention: those with a job that has been ready for 2 s while none is
+	//     running, then those with failed jobs, with a backlog behind running jobs, and with dead
+	//     letters. Within each group, the longest comes first. Unless `kind` is set, at most 10 queues
+	//     are listed here. The node reads only a channel's first jobs to determine this order.
 	//   - Objects with waiters, longest wait first, except for the channels below.
 	//   - Channels on which only receivers are waiting, longest wait first.
 	//   - Objects without waiters, ordered by kind and name.

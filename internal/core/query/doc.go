@@ -1,5 +1,5 @@
 // Package query implements the searches behind the web console. It finds objects and sessions, summarizes shard
-// sets, and builds a contention graph that highlights suspected deadlocks.
+// sets, finds queues that need attention, and builds a contention graph that highlights suspected deadlocks.
 //
 // Every query reads a [machine.View], a copy-on-write copy of the replicated state. A query can therefore scan the
 // whole state while the node continues to apply log entries.

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
@@ -36,6 +37,9 @@ type ObjectSearch struct {
 	Session  core.SessionID // if nonzero, match only objects that this session holds or waits for
 
 	ShardSets []string // sets to collapse into one row each, if the set's semaphore matches
+
+	// MinBacklogAge is how long a job may be ready before its queue needs attention. If it is 0, no queue comes first.
+	MinBacklogAge time.Duration
 }
 
 // FoundObjects is the result of an ObjectSearch.
@@ -56,18 +60,26 @@ type FoundObject struct {
 	Shards *ShardCounts // non-nil if the object represents a shard set
 }
 
-// SearchObjects returns a page of matching objects. Shard sets with an unowned shard come first. Next
-// are objects with waiters, sorted by descending wait time, and then channels whose only waiters are
-// receivers. All remaining objects follow, sorted by kind and name.
+// SearchObjects returns a page of matching objects. Shard sets with an unowned shard come first, and then
+// queues that need attention. Next are objects with waiters, sorted by descending wait time, and then channels
+// whose only waiters are receivers. All remaining objects follow, sorted by kind and name.
 func SearchObjects(state machine.View, s *ObjectSearch) FoundObjects {
 	v := view{machine.TablesOf(state)}
 	waits, own := v.listWaits(), v.objectsOfSession(s.Session)
 	matches := func(on core.Object) bool {
 		return s.Has(on) && s.Contains.In(on.Name) && (s.Session == 0 || own.holds(on) || own.waitsFor(on))
 	}
-	sets := v.groupShards(s, matches)
-	found := v.pageOf(sets.unowned, s.Page, waits)
-	contended := waits.matching(func(on core.Object) bool { return matches(on) && !sets.removes(on) })
+	sets, queues := v.groupShards(s, matches), v.troubledQueues(s, matches)
+	found := v.pageOf(slices.Concat(sets.unowned, queues), s.Page, waits)
+	slices.SortFunc(queues, core.Object.Compare)
+	listed := func(on core.Object) bool {
+		if on.Kind != core.Channel {
+			return sets.removes(on)
+		}
+		_, ok := slices.BinarySearchFunc(queues, on, core.Object.Compare)
+		return ok
+	}
+	contended := waits.matching(func(on core.Object) bool { return matches(on) && !listed(on) })
 	if from, to := max(s.Offset-found.Total, 0), s.Offset+s.Limit-found.Total; from < int64(len(contended)) && to > 0 {
 		for _, i := range waits.longestWaits(contended, int(to))[from:] {
 			found.Objects = append(found.Objects, FoundObject{Summary: v.Summarize(waits.queues[i].on), LongestWait: waits.longestWait(i, v.Clock)})
@@ -75,7 +87,7 @@ func SearchObjects(state machine.View, s *ObjectSearch) FoundObjects {
 	}
 	found.Total += int64(len(contended))
 	found.Contended += int64(len(contended))
-	scan := idleScan{v: v, search: s, waits: waits, own: own, sets: sets, contended: contended, total: found.Total}
+	scan := idleScan{v: v, search: s, waits: waits, own: own, listed: listed, contended: contended, total: found.Total}
 	for kind := range core.Kinds() {
 		if s.hasKind(kind) {
 			scan.addKind(kind)
@@ -119,7 +131,7 @@ type idleScan struct {
 	search *ObjectSearch
 	waits  *waitList
 	own    sessionObjects
-	sets   shardGroups
+	listed func(core.Object) bool // reports whether a row at the top, or that of a shard set, covers an object
 
 	contended []int32 // matching queues that the scan has not reached yet
 	total     int64   // objects counted so far, including all those with waiters
@@ -141,7 +153,7 @@ func (c *idleScan) addKind(kind core.Kind) {
 			return
 		case on.Kind != kind || s.Prefix != "" && !strings.HasPrefix(on.Name, s.Prefix):
 			return
-		case !s.Contains.In(on.Name) || len(c.contended) > 0 && c.skipTo(on) || kind != core.Lock && c.sets.removes(on):
+		case !s.Contains.In(on.Name) || len(c.contended) > 0 && c.skipTo(on) || kind != core.Lock && c.listed(on):
 			continue
 		case s.Includes(c.total):
 			c.page = append(c.page, on)
