@@ -55,6 +55,9 @@ type session struct {
 	token    string
 	identity rights.Identity
 	ends     time.Time
+
+	cookie   string
+	replaced cookieHash // the cookie that the browser had before it signed in
 }
 
 // New returns a Guard. It starts no goroutines and need not be closed.
@@ -79,7 +82,8 @@ func (g *Guard) Identify(w http.ResponseWriter, r *http.Request) *User {
 	if c, err := r.Cookie(g.cfg.CookieName); err == nil && c.Value != "" {
 		u.cookie = c.Value
 	} else if r.Method == http.MethodGet {
-		u.cookie = g.newCookie(w, r)
+		u.cookie = rand.Text()
+		g.setCookie(w, r, u.cookie)
 	}
 	if name, err := certs.Principal(r.TLS); err == nil {
 		u.certificate = name
@@ -129,43 +133,55 @@ func (u *User) HasCSRFToken(value string) bool {
 }
 
 // SignIn starts a console session for the owner of a token, and ends the user's current session. It returns the errors
-// of [rights.Rights.AuthenticateToken]. Config.Rights must not be nil.
+// of [rights.Rights.AuthenticateToken]. Config.Rights must not be nil. If the same request is sent twice, both
+// responses set the cookie of the same session.
 func (u *User) SignIn(w http.ResponseWriter, r *http.Request, token string) error {
 	g := u.guard
 	id, err := g.cfg.Rights.AuthenticateToken(token)
 	if err != nil {
 		return err
 	}
-	key := hashOf(g.newCookie(w, r))
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.end(hashOf(u.cookie))
+	replaced := hashOf(u.cookie)
+	for _, key := range g.byPrincipal[id.Principal] {
+		if s := g.sessions[key]; u.cookie != "" && s.replaced == replaced && s.token == token && time.Now().Before(s.ends) {
+			g.setCookie(w, r, s.cookie)
+			return nil
+		}
+	}
+	g.end(replaced)
 	if own := g.byPrincipal[id.Principal]; len(own) == sessionsPerPrincipal {
 		g.end(own[0])
 	}
-	g.sessions[key] = &session{token: token, identity: id, ends: time.Now().Add(lifetime)}
-	g.byPrincipal[id.Principal] = append(g.byPrincipal[id.Principal], key)
+	s := &session{token: token, identity: id, ends: time.Now().Add(lifetime), cookie: rand.Text(), replaced: replaced}
+	g.setCookie(w, r, s.cookie)
+	key := hashOf(s.cookie)
+	g.sessions[key], g.byPrincipal[id.Principal] = s, append(g.byPrincipal[id.Principal], key)
 	return nil
+}
+
+// SignedInWith reports whether the user's console session was started with a token.
+func (u *User) SignedInWith(token string) bool {
+	return u.Token != "" && hmac.Equal([]byte(u.Token), []byte(token))
 }
 
 // SignOut ends the user's console session, in all tabs.
 func (u *User) SignOut(w http.ResponseWriter, r *http.Request) {
-	u.guard.newCookie(w, r)
+	u.guard.setCookie(w, r, rand.Text())
 	u.guard.mu.Lock()
 	defer u.guard.mu.Unlock()
 	u.guard.end(hashOf(u.cookie))
 }
 
-// newCookie sets a new cookie and returns its value. The cookie uses SameSite=Lax, so that a user who follows a link in
+// setCookie replaces the browser's cookie. The cookie uses SameSite=Lax, so that a user who follows a link in
 // an alert is still signed in. This is safe because GET requests have no side effects.
-func (g *Guard) newCookie(w http.ResponseWriter, r *http.Request) string {
-	value := rand.Text()
+func (g *Guard) setCookie(w http.ResponseWriter, r *http.Request, value string) {
 	http.SetCookie(w, &http.Cookie{
 		Name: g.cfg.CookieName, Value: value, Path: g.cfg.CookiePath,
 		HttpOnly: true, SameSite: http.SameSiteLaxMode,
 		Secure: r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https",
 	})
-	return value
 }
 
 func hashOf(cookie string) cookieHash { return sha256.Sum256([]byte(cookie)) }

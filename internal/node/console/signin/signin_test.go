@@ -90,6 +90,22 @@ func TestSigningInEndsOnlyOwnSessions(t *testing.T) {
 	}
 }
 
+func TestSigningInTwiceStartsOneSession(t *testing.T) {
+	g := newGuard(t)
+	newCookie := func(old, token string) string {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", http.NoBody)
+		r.Header.Set("Cookie", "c="+old)
+		if err := g.Identify(w, r).SignIn(w, r, token); err != nil {
+			t.Fatal(err)
+		}
+		return w.Result().Cookies()[0].Value
+	}
+	first := newCookie("x", "a")
+	if newCookie("x", "a") != first || newCookie("y", "a") == first || newCookie("x", "b") == first || len(g.sessions) != 3 {
+		t.Errorf("%d sessions, want one for each browser and token", len(g.sessions))
+	}
+}
+
 // Whoever can plant a cookie must not thereby know the CSRF token of a user with a certificate.
 func TestCSRFTokenBelongsToTheCertificate(t *testing.T) {
 	g := newGuard(t)
