@@ -28,6 +28,7 @@ type barKind string
 const (
 	pastHold    barKind = "past"
 	lostHold    barKind = "lost"
+	failedHold  barKind = "failed"
 	presentHold barKind = "held"
 	presentWait barKind = "wait"
 )
@@ -114,9 +115,22 @@ func timelineLanes(r *coordv1.GetObjectResponse, links Links) []*lane {
 
 func clampAge(d time.Duration) time.Duration { return min(max(d, 0), maxAge) }
 
+// Unacknowledged is the verb that Ending returns if a receiver gave up a channel's element. The history does not
+// record whether that counted as a failed attempt.
+const Unacknowledged = "failed or requeued"
+
+// Ending is like humanize.Ending, but does not let a failed attempt look like an ordinary release.
+func Ending(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
+	verb, reason = humanize.Ending(kind, r)
+	if kind == coordv1.Kind_KIND_CHAN && (r == coordv1.EndReason_END_REASON_RELEASED || r == coordv1.EndReason_END_REASON_LEFT) {
+		verb = Unacknowledged
+	}
+	return verb, reason
+}
+
 func pastBar(kind coordv1.Kind, h *coordv1.PastHold, now time.Time) *bar {
 	held, ended := clampAge(h.GetHeld().AsDuration()), clampAge(now.Sub(h.GetEnded().AsTime()))
-	verb, reason := humanize.Ending(kind, h.GetEndReason())
+	verb, reason := Ending(kind, h.GetEndReason())
 	b := &bar{Kind: pastHold, Title: "Held for " + duration(held) + ", " + verb + " " + ago(ended), from: ended + held, to: ended}
 	if reason != "" {
 		b.Title += " (" + reason + ")"
@@ -125,6 +139,9 @@ func pastBar(kind coordv1.Kind, h *coordv1.PastHold, now time.Time) *bar {
 	case coordv1.EndReason_END_REASON_EXPIRED, coordv1.EndReason_END_REASON_REPLACED, coordv1.EndReason_END_REASON_REVOKED:
 		b.Kind = lostHold
 	default:
+		if verb == Unacknowledged {
+			b.Kind = failedHold
+		}
 	}
 	return b
 }
@@ -145,7 +162,7 @@ func limitLanes(lanes []*lane) []*lane {
 		lanes = append(lanes[:own], others)
 	}
 	slices.SortFunc(lanes[:own], func(a, b *lane) int { return cmp.Compare(a.Client, b.Client) })
-	order := []barKind{pastHold, presentHold, lostHold, presentWait}
+	order := []barKind{pastHold, presentHold, failedHold, lostHold, presentWait}
 	for _, l := range lanes {
 		slices.SortStableFunc(l.Bars, func(a, b *bar) int {
 			return cmp.Or(slices.Index(order, a.Kind)-slices.Index(order, b.Kind), cmp.Compare(b.from, a.from))
@@ -182,7 +199,7 @@ func summarize(bars []*bar) string {
 	for _, k := range []struct {
 		kind barKind
 		noun string
-	}{{presentHold, "current hold"}, {presentWait, "waiting call"}, {pastHold, "past hold"}, {lostHold, "lost hold"}} {
+	}{{presentHold, "current hold"}, {presentWait, "waiting call"}, {pastHold, "past hold"}, {failedHold, Unacknowledged + " job"}, {lostHold, "lost hold"}} {
 		if n := count[k.kind]; n == 1 {
 			facts = append(facts, counted(n, k.noun)+" of "+duration(longest[k.kind]))
 		} else if n > 1 {
