@@ -146,6 +146,12 @@ func (p webPage) find(pattern string) string {
 	return html.UnescapeString(m[1])
 }
 
+// field returns the value of the first hidden field with a name.
+func (p webPage) field(name string) string {
+	p.t.Helper()
+	return p.find(`name="` + name + `" value="([^"]*)"`)
+}
+
 // link returns the first link to a page of the console.
 func (p webPage) link(page string) string {
 	p.t.Helper()

@@ -82,8 +82,8 @@ func TestConsoleFormsNeedTheirCSRFToken(t *testing.T) {
 	b, other := newBrowser(t, n.admin, nil), newBrowser(t, n.admin, nil)
 	revoke := b.get("/console/sessions").link("revoke")
 	release := b.get("/console/object?kind=lock&name=orders/42").link("release")
-	const csrf = `name="csrf" value="([^"]*)"`
-	own, foreign := b.get(revoke).find(csrf), other.get(revoke).find(csrf)
+	stale := b.get(revoke)
+	own, foreign := stale.field("csrf"), other.get(revoke).field("csrf")
 
 	for _, path := range []string{revoke, release, "/console/redrive?name=jobs", "/console/signin", "/console/signout"} {
 		b.post(path, url.Values{"now": {"on"}}).want(http.StatusForbidden, "Nothing was done")
@@ -105,7 +105,7 @@ func TestConsoleFormsNeedTheirCSRFToken(t *testing.T) {
 	if n.holds() != 0 {
 		t.Fatal("the hold has not ended")
 	}
-	b.post(revoke, url.Values{"csrf": {own}}).want(http.StatusNotFound, "Not found")
+	b.submit(stale).want(http.StatusNotFound, "Not found")
 }
 
 func TestConsoleSessionEndsWithItsToken(t *testing.T) {
@@ -169,7 +169,7 @@ func TestConsoleShowsWhatRightsAllow(t *testing.T) {
 	for _, path := range []string{"/console/?prefix=payroll/", "/console/object?kind=lock&name=payroll/2026", "/console/sessions?principal=root", "/console/queues", revoke} {
 		b.get(path).want(http.StatusForbidden, "no rule for deployer", "deploy/* (lock)", "!billing")
 	}
-	csrf := url.Values{"csrf": {list.find(`name="csrf" value="([^"]*)"`)}, "now": {"on"}}
+	csrf := url.Values{"csrf": {list.field("csrf")}, "form": {root.get(revoke).field("form")}, "now": {"on"}}
 	b.post(revoke, csrf).want(http.StatusForbidden, "no rule for deployer allows admin")
 	b.post(release, csrf).want(http.StatusForbidden, "no rule for deployer allows admin")
 	if n.holds() != 4 {
@@ -229,10 +229,11 @@ func TestConsoleChangesAreAudited(t *testing.T) {
 	b.get(b.get("/console/sessions?q=billing").link("session")).want(http.StatusOK, `"row">holds <`, `!"row">waits for <`)
 	b.get(b.get("/console/sessions?q=waiter").link("session")).want(http.StatusOK, `"row">waits for <`, `!"row">holds <`)
 	release := b.get(object).link("release")
+	old := b.get(release)
 	ask = b.get(release).want(http.StatusOK, "lock orders/42", "billing", "paying", "Next in the queue is")
 	b.submit(ask, "now", "on").want(http.StatusOK, "The hold has ended", "fencing tokens")
 	n.awaitAudit(`"principal":"oncall","address":"127.0.0.1","verb":"admin","resource":"lock/orders/42","method":"/coord.v1.ObjectService/RevokeHold"`)
-	b.submit(ask, "now", "on").want(http.StatusNotFound) // an old form does not hit the next holder
+	b.submit(old, "now", "on").want(http.StatusNotFound) // an old form does not hit the next holder
 	b.get(release).want(http.StatusNotFound, "The hold has ended")
 
 	revoke := b.get(b.get(object).want(http.StatusOK, "waiter", "lost: ").link("session")).link("revoke")

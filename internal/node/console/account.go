@@ -38,7 +38,7 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request, v *view) {
 		http.Redirect(w, r, v.Next(), http.StatusSeeOther)
 		return
 	}
-	token := strings.TrimSpace(v.form.Get("token"))
+	token := v.formToken()
 	err := v.User.SignIn(w, r, token)
 	if err == nil {
 		http.Redirect(w, r, v.Next(), http.StatusSeeOther)
@@ -54,6 +54,9 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request, v *view) {
 	}
 	c.write(w, r, v, "signin")
 }
+
+// formToken returns the token that the user has pasted into the sign-in form.
+func (v *view) formToken() string { return strings.TrimSpace(v.form.Get("token")) }
 
 // auditRefusal makes an API call with a token that the console has rejected. The server then rejects the token too,
 // and records the failure in the audit log, as it would for any other client.

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 	"time"
 
@@ -14,8 +13,8 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// This file implements the actions that a user can take, except for redriving a single dead letter (see letters.go).
-// Each action has a confirmation page, and a POST handler that performs it.
+// This file implements the actions that a user can take, except for those on a single dead letter or job (see
+// letters.go and jobs.go). Each action has a confirmation page, and a POST handler that performs it.
 
 // changeTimeout is how long a change may take before its outcome is reported as unknown.
 const changeTimeout = 15 * time.Second
@@ -52,8 +51,6 @@ func (c *Console) revoke(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
 	now, name := v.form.Has("now"), humanize.SessionID(id)
 	_, err = coordv1.NewSessionServiceClient(c.cfg.Conn).RevokeSession(ctx, &coordv1.RevokeSessionRequest{SessionId: id, Now: now})
 	c.logChange(ctx, v, "revoke session", err, "session", name, "now", now)
@@ -104,13 +101,10 @@ func (c *Console) askToRelease(ctx context.Context, v *view) error {
 		return err
 	}
 	d := r.GetExplanation().GetDescription()
-	i := slices.IndexFunc(d.GetHolders(), func(p *coordv1.Party) bool {
-		return p.GetSessionId() == hold.GetSessionId() && p.GetSeq() == hold.GetSeq()
-	})
-	if i < 0 {
-		return &problem{http.StatusNotFound, "The hold has ended", "There is nothing to release. Go back to see who holds the object now."}
+	p, err := c.findHolder(ctx, v, d.GetHolders(), hold)
+	if err != nil {
+		return err
 	}
-	p := d.GetHolders()[i]
 	page := &releasePage{
 		Object: link{objectText(d.GetKind(), d.GetName()), v.objectURL(d.GetKind(), d.GetName())},
 		Holder: v.newHolderRow(d, p), Delayed: p.GetDelayed() != nil,
@@ -125,13 +119,29 @@ func (c *Console) askToRelease(ctx context.Context, v *view) error {
 	return nil
 }
 
+// findHolder returns the holder of a hold. If the URL identifies a job, it checks that job's worker instead of the
+// listed holders, because a channel can have more holders than its description lists.
+func (c *Console) findHolder(ctx context.Context, v *view, listed []*coordv1.Party, hold *coordv1.RevokeHoldRequest) (*coordv1.Party, error) {
+	if v.input.Has("id") {
+		job, err := c.findJob(ctx, v)
+		if err != nil {
+			return nil, err
+		}
+		listed = []*coordv1.Party{job.GetWorker()}
+	}
+	for _, p := range listed {
+		if p.GetSessionId() == hold.GetSessionId() && p.GetSeq() == hold.GetSeq() {
+			return p, nil
+		}
+	}
+	return nil, &problem{http.StatusNotFound, "The hold has ended", "There is nothing to release. Go back to see who holds the object now."}
+}
+
 func (c *Console) release(ctx context.Context, v *view) error {
 	hold, err := holdOf(v)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
 	object := objectText(hold.GetKind(), hold.GetName())
 	r, err := coordv1.NewObjectServiceClient(c.cfg.Conn).RevokeHold(ctx, hold)
 	c.logChange(ctx, v, "release hold", err, "object", shorten(object), "session", humanize.SessionID(hold.GetSessionId()), "now", hold.GetNow())
@@ -187,8 +197,6 @@ func (c *Console) redrive(ctx context.Context, v *view) error {
 	if err != nil || count < 1 {
 		return badInput("The number of dead letters must be 1 or more. Go back and correct it.")
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
 	moved, err := c.moveDeadLetters(ctx, name, v.form.Get("from"), count)
 	c.logChange(ctx, v, "send dead letters back", err, "channel", shorten(name), "moved", moved)
 	text := fmt.Sprintf("Sent back to %s: %s of %s requested.", shorten(name), humanize.Count(moved), humanize.Count(count))

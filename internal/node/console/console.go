@@ -54,6 +54,7 @@ type Console struct {
 	mux       *http.ServeMux
 	files     func() *files // parses the embedded files on first use
 	streams   streamCounter
+	forms     formLog
 	overview  coordv1.OverviewServiceClient
 	stopping  chan struct{}
 	closeOnce sync.Once
@@ -72,6 +73,7 @@ func New(cfg Config) *Console {
 	for pattern, p := range c.pages() {
 		c.mux.Handle(pattern, c.handle(c.signedIn(p)))
 	}
+	c.mux.Handle("GET "+Path+"result", c.handle(c.showResult))
 	c.mux.Handle("GET "+Path+"signin", c.handle(c.askToSignIn))
 	c.mux.Handle("POST "+Path+"signin", c.handle(c.signIn))
 	c.mux.Handle("POST "+Path+"signout", c.handle(c.signOut))
@@ -100,6 +102,7 @@ func (c *Console) pages() map[string]page {
 		get + "graph":    {"graph", "Who waits for whom", "graph", true, c.loadGraph},
 		get + "limiters": {"limiters", "Limiters", "limiters", true, c.loadLimiters},
 		get + "queues":   {"queues", "Queues", "queues", true, c.loadQueues},
+		get + "jobs":     {"jobs", "Jobs", "queues", true, c.loadJobs},
 		get + "sessions": {"sessions", "Sessions", "sessions", true, c.loadSessions},
 		get + "session":  {"session", "Session", "sessions", true, c.loadSession},
 		get + "usage":    {"usage", "Usage", "usage", false, c.loadUsage},
@@ -114,6 +117,8 @@ func (c *Console) pages() map[string]page {
 		post + "redrive": {"done", "Send dead letters back", "queues", false, c.redrive},
 		get + "letter":   {"letter", "Dead letter", "queues", false, c.loadLetter},
 		post + "letter":  {"done", "Send a dead letter back", "queues", false, c.redriveLetter},
+		get + "job":      {"job", "Job", "queues", false, c.loadJob},
+		post + "job":     {"done", "Remove a job", "queues", false, c.removeJob},
 	}
 }
 
@@ -162,19 +167,32 @@ func (c *Console) handle(next handler) http.Handler {
 				return
 			}
 			_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // otherwise the deadline would cancel a slow change
-			if !v.User.HasCSRFToken(r.PostForm.Get("csrf")) {
-				c.writeProblem(w, r, v, &problem{http.StatusForbidden, "Nothing was done",
-					"The form is out of date, or does not come from this node's console. Allow cookies, go back, reload the page and try again."})
+			v.form = r.PostForm
+			if !v.User.HasCSRFToken(v.form.Get("csrf")) {
+				c.refuseForm(w, r, v)
 				return
 			}
-			v.form = r.PostForm
 		}
 		next(w, r, v)
 	})
 }
 
-// signedIn returns a handler that serves a page or its event stream. Users who are not signed in are redirected to the
-// sign-in form.
+// refuseForm responds to a form that lacks the user's CSRF token. Signing in or out changes that token, so the second
+// request of a double click can arrive here. If it asks for what is already the case, it leads where the first one did.
+func (c *Console) refuseForm(w http.ResponseWriter, r *http.Request, v *view) {
+	switch {
+	case v.path == Path+"signin" && v.User.SignedInWith(v.formToken()):
+		http.Redirect(w, r, v.Next(), http.StatusSeeOther)
+	case v.path == Path+"signout" && c.cfg.Rights != nil && v.User.Token == "":
+		http.Redirect(w, r, Path+"signin", http.StatusSeeOther)
+	default:
+		c.writeProblem(w, r, v, &problem{http.StatusForbidden, "Nothing was done",
+			"The form is out of date, or does not come from this node's console. Allow cookies, go back, reload the page and try again."})
+	}
+}
+
+// signedIn returns a handler that serves a page or its event stream, or submits its form. Users who are not signed in
+// are redirected to the sign-in form.
 func (c *Console) signedIn(p page) handler {
 	return func(w http.ResponseWriter, r *http.Request, v *view) {
 		v.Title, v.Live, v.menu = p.title, p.live, p.menu
@@ -184,8 +202,10 @@ func (c *Console) signedIn(p page) handler {
 		case v.User.Check() != nil:
 			next := r.URL.RequestURI() // after a POST, this leads back to the confirmation page
 			http.Redirect(w, r, Path+"signin?"+url.Values{"next": {next}}.Encode(), http.StatusSeeOther)
+		case r.Method == http.MethodPost:
+			c.submit(w, r, v, p)
 		default:
-			v.SignedIn = true
+			v.SignedIn, v.FormID = true, c.forms.issue()
 			c.load(r, v, p)
 			c.write(w, r, v, p.template)
 		}
@@ -200,6 +220,9 @@ func (c *Console) load(r *http.Request, v *view, p page) {
 	}
 	ctx := gateway.OnBehalfOf(r, v.User.Token)
 	if r.Method == http.MethodPost {
+		// A browser abandons the first request of a double click, which must not interrupt the change.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
+		defer cancel()
 		v.Problem = problemOfChange(p.load(ctx, v))
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -133,7 +134,7 @@ func TestCostlyPagesAreUpdatedLessOften(t *testing.T) {
 	})
 }
 
-func TestPreviewsOfDeadLetters(t *testing.T) {
+func TestPreviewsOfPayloads(t *testing.T) {
 	for content, want := range map[string]string{
 		"":                          "|0 B",
 		"grüß\r\n\tdich":            "grüß dich|13 B",
@@ -141,9 +142,30 @@ func TestPreviewsOfDeadLetters(t *testing.T) {
 		strings.Repeat("\xff", 17):  strings.Repeat("ff ", 16) + "…|17 B, binary",
 		strings.Repeat("ü", 32<<10): strings.Repeat("ü", 160) + "…|64 KiB",
 	} {
-		row := new(view).newLetterRow(&coordv1.DeadLetterContent{Element: []byte(content)})
-		if got := row.Preview + "|" + row.Size; got != want {
+		p := newPayload([]byte(content))
+		if got := p.Preview() + "|" + p.Size; got != want {
 			t.Errorf("%.20q: got %q, want %q", content, got, want)
 		}
+	}
+}
+
+func TestExcerptsOfReasons(t *testing.T) {
+	for reason, want := range map[string]string{
+		"":                         "",
+		"a\r\n\tb\x1b\rc\n":        "a\n    b\ufffd\nc",
+		"1\n2\n3\n4":               "1\n2\n3\n4",
+		"1\n2\n3\n4\n5":            "1\n2\n…\n5",
+		strings.Repeat("x", 1_000): strings.Repeat("x", 160) + "…",
+	} {
+		if got := excerpt(reason); got != want {
+			t.Errorf("%.20q: got %q, want %q", reason, got, want)
+		}
+	}
+}
+
+func TestWorkerThatBacksOff(t *testing.T) {
+	row := new(view).newPartyRow(coordv1.Kind_KIND_CHAN, &coordv1.Party{Side: coordv1.Side_SIDE_RECEIVE, Priority: math.MinInt32})
+	if want := "to receive, backing off"; row.Details != want {
+		t.Errorf("got %q, want %q", row.Details, want)
 	}
 }

@@ -1,6 +1,8 @@
 package console
 
 import (
+	"slices"
+
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
 )
@@ -23,12 +25,16 @@ func (v *view) diagnose(x *coordv1.ExplainObjectResponse, graph *coordv1.GetCont
 		return []finding{{Level: "info", Text: "This " + humanize.Kind(d.GetKind()) + " has no holders, waiters or stored state."}}
 	}
 	names := func(r []*coordv1.Ref) string { return objectText(r[0].GetKind(), r[0].GetName()) }
-	return v.notices(humanize.Diagnose(x, humanize.Graphs{Contention: graph, Names: names}))
+	findings := humanize.Diagnose(x, humanize.Graphs{Contention: graph, Names: names})
+	if humanize.QueueProblems(x.GetQueue()) != "" { // the queue's own findings explain better why its calls are waiting
+		findings = slices.DeleteFunc(findings, func(f humanize.Finding) bool { return f.Holder == nil && f.WaitsFor == nil && f.Cycle == 0 })
+	}
+	return v.notices(findings)
 }
 
 // notices converts the findings that need attention into notices for the page, and drops the others.
 func (v *view) notices(findings []humanize.Finding) (all []finding) {
-	levels, holders := map[humanize.Severity]string{humanize.Info: "info", humanize.Warning: "warning", humanize.Danger: "danger"}, 0
+	holders := 0
 	for _, f := range findings {
 		var more link
 		switch next := f.WaitsFor; {
@@ -41,7 +47,19 @@ func (v *view) notices(findings []humanize.Finding) (all []finding) {
 		case f.Holder != nil:
 			more, holders = v.clientLink(f.Holder.GetSessionId(), f.Holder.GetWho()), holders+1
 		}
-		all = append(all, finding{levels[f.Severity], f.Text, more})
+		all = append(all, finding{levelOf(f.Severity), f.Text, more})
 	}
 	return all
+}
+
+// levelOf returns the CSS class of a notice.
+func levelOf(s humanize.Severity) string {
+	switch s {
+	case humanize.Danger:
+		return "danger"
+	case humanize.Warning:
+		return "warning"
+	default:
+		return "info"
+	}
 }

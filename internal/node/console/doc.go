@@ -1,5 +1,5 @@
-// Package console serves the web console, where operators inspect holders and waiters and revoke sessions
-// and holds. It calls the local node's server through the gateway:
+// Package console serves the web console, where operators inspect holders and waiters, revoke sessions
+// and holds, and repair queues. It calls the local node's server through the gateway:
 //
 //	request -> check host, origin, sign-in, CSRF token -> page -> API calls as the user -> html/template
 //
@@ -25,11 +25,13 @@
 //     any other call. The console checks permissions only to hide links that the user cannot use.
 //  2. GET requests have no side effects. Every change is a POST from a confirmation page that describes
 //     its effect. The request identifies exactly what was confirmed: a session id, the call that acquired
-//     a hold, a number of dead letters, or a single dead letter's id.
-//  3. Pages show this node's local state and do not write to the Raft log. They display a warning if the
+//     a hold, a number of dead letters, or the id of a single dead letter or job.
+//  3. Submitting the same form twice has the effect of submitting it once, and shows the first result. The
+//     result has its own URL, so reloading it repeats nothing. See forms.go.
+//  4. Pages show this node's local state and do not write to the Raft log. They display a warning if the
 //     node has no leader.
-//  4. The console does no background work. Every goroutine and timer belongs to a request.
-//  5. Client-supplied text reaches the browser only through html/template. The content security policy
+//  5. The console does no background work. Every goroutine and timer belongs to a request.
+//  6. Client-supplied text reaches the browser only through html/template. The content security policy
 //     forbids inline scripts, inline styles and resources from other hosts.
 //
 // Package signin authenticates users, and package figure draws the graphs and charts.

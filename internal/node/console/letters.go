@@ -2,15 +2,9 @@ package console
 
 import (
 	"context"
-	"encoding/hex"
-	"fmt"
 	"net/http"
-	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
 )
 
 // This file implements the pages that list dead letters, show one in full, and redrive it.
@@ -31,8 +25,7 @@ type letterRow struct {
 	ID, URL      string
 	Reason, Time string
 	Attempts     int64
-	Preview      string
-	Size         string
+	Payload      payload
 }
 
 // listLetters returns the requested page of a channel's dead letters. It returns nil if the channel has no dead letters
@@ -64,38 +57,22 @@ func (v *view) redriveURLOf(channel *coordv1.GetObjectResponse) string {
 }
 
 func (v *view) newLetterRow(l *coordv1.DeadLetterContent) letterRow {
-	const previewBytes = 16
-	content := l.GetElement()
 	row := letterRow{
 		ID: rowID("letter", l.GetId()), URL: pageURL("letter", "name", v.input.Get("name"), "id", l.GetId(), lettersKey, v.input.Get(lettersKey)),
-		Reason: humanize.Sanitize(l.GetDeadLetter().GetReason()), Attempts: l.GetDeadLetter().GetAttempts(),
-		Time: "unknown", Size: byteSize(int64(len(content))),
+		Reason: excerpt(l.GetDeadLetter().GetReason()), Attempts: l.GetDeadLetter().GetAttempts(),
+		Time: "unknown", Payload: newPayload(l.GetElement()),
 	}
 	if l.GetTime() != nil {
 		row.Time = l.GetTime().AsTime().Format("Jan 2, 15:04:05")
 	}
-	if isText(content) {
-		row.Preview = shorten(strings.Join(strings.Fields(string(content)), " "))
-		return row
-	}
-	row.Preview, row.Size = fmt.Sprintf("% .*x", previewBytes, content), row.Size+", binary"
-	if len(content) > previewBytes {
-		row.Preview += " …"
-	}
 	return row
-}
-
-// isText reports whether content is UTF-8 whose only control characters are white space.
-func isText(content []byte) bool {
-	return utf8.Valid(content) && !strings.ContainsFunc(string(content), func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
 }
 
 // A letterPage shows one dead letter in full, and offers to redrive it.
 type letterPage struct {
 	letterRow
-	Channel            link
-	Content            string
-	Binary, MayRedrive bool
+	Channel    link
+	MayRedrive bool
 }
 
 func (c *Console) loadLetter(ctx context.Context, v *view) error {
@@ -108,13 +85,8 @@ func (c *Console) loadLetter(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	page := &letterPage{
-		letterRow: v.newLetterRow(l), Channel: v.objectLink(coordv1.Kind_KIND_CHAN, name),
-		Content: string(l.GetElement()), Binary: !isText(l.GetElement()), MayRedrive: v.redriveURLOf(channel) != "",
-	}
-	if page.Binary {
-		page.Content = hex.Dump(l.GetElement())
-	}
+	page := &letterPage{v.newLetterRow(l), v.objectLink(coordv1.Kind_KIND_CHAN, name), v.redriveURLOf(channel) != ""}
+	page.Reason = multiline(l.GetDeadLetter().GetReason())
 	v.Content = page
 	return nil
 }
@@ -141,8 +113,6 @@ func (c *Console) findLetter(ctx context.Context, v *view) (*coordv1.DeadLetterC
 }
 
 func (c *Console) redriveLetter(ctx context.Context, v *view) error {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
 	name, id := v.input.Get("name"), v.input.Get("id")
 	_, err := coordv1.NewUsageServiceClient(c.cfg.Conn).RedriveDeadLetter(ctx, &coordv1.RedriveDeadLetterRequest{Name: name, Id: id})
 	c.logChange(ctx, v, "send a dead letter back", err, "channel", shorten(name), "id", shorten(id))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"html/template"
+	"math"
 	"strconv"
 	"strings"
 
@@ -25,6 +26,7 @@ type objectPage struct {
 	Timeline template.HTML
 	History  []historyRow
 
+	Queue   *queuePage // set only for a buffered channel
 	Letters *letterList
 	// Contained lists the dead letters among the channel's first elements, each with its reason and original channel.
 	Contained []fact
@@ -53,7 +55,7 @@ type historyRow struct {
 	Client           link
 	Note             string
 	Held, Ended, How string
-	Lost             bool
+	Bad              bool
 }
 
 // getObject returns the object that the URL's query parameters identify. If groupShards is true and the object is the
@@ -86,7 +88,7 @@ func (c *Console) loadObject(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	page := &objectPage{Findings: append(v.findSet(r), v.diagnose(x, graph)...), Facts: v.factsOf(x), Waiting: d.GetWaiting()}
+	page := &objectPage{Findings: append(v.findSet(r), v.diagnose(x, graph)...), Facts: v.factsOf(x), Waiting: d.GetWaiting(), Queue: v.newQueuePage(r)}
 	for _, p := range d.GetHolders() {
 		page.Holders = append(page.Holders, v.newHolderRow(d, p))
 	}
@@ -107,7 +109,7 @@ func (c *Console) loadObject(ctx context.Context, v *view) error {
 		return err
 	}
 	for _, l := range d.GetDeadLetters() {
-		page.Contained = append(page.Contained, fact{humanize.Sanitize(l.GetReason()), v.objectLink(coordv1.Kind_KIND_CHAN, l.GetChannel())})
+		page.Contained = append(page.Contained, fact{excerpt(l.GetReason()), v.objectLink(coordv1.Kind_KIND_CHAN, l.GetChannel())})
 	}
 	v.Content = page
 	page.Timeline, err = figure.Timeline(r, v.figureLinks())
@@ -148,13 +150,11 @@ func (v *view) factsOf(x *coordv1.ExplainObjectResponse) []fact {
 	})
 	add(humanize.Exists(d), "State", state)
 	add(len(d.GetHolders()) >= humanize.MaxHolders, "Held by", humanize.Holders(int64(len(d.GetHolders()))))
-	add(true, "Waiting", humanize.Count(d.GetWaiting()))
+	facts = append(facts, factsOfQueue(d.GetName(), x.GetQueue())...)
+	add(x.GetQueue() == nil, "Waiting", humanize.Count(d.GetWaiting()))
 	add(x.GetExpectedWaitOfNext() != nil, "Expected wait for a new call", humanize.Approximately(x.GetExpectedWaitOfNext().AsDuration()))
 	add(times != nil, "Median hold", humanize.Duration(times.GetMedian().AsDuration()))
 	add(times != nil, fmt.Sprintf("Longest of %s", humanize.Plural(int(times.GetCount()), "hold")), humanize.Duration(times.GetLongest().AsDuration()))
-	add(d.GetUnacknowledged() > 0, "Unacknowledged", humanize.Count(d.GetUnacknowledged()))
-	add(d.GetDelayed() > 0, "Delayed", humanize.Count(d.GetDelayed()))
-	add(d.GetSetAside() > 0, "Dead letters set aside", humanize.Count(d.GetSetAside()))
 	add(d.GetReserved() > 0, "Reserved tokens", humanize.Count(d.GetReserved()))
 	add(d.GetBytes() > 0, "Size", byteSize(d.GetBytes()))
 	policy := d.GetRetryPolicy()
@@ -179,7 +179,9 @@ func (v *view) newPartyRow(kind coordv1.Kind, p *coordv1.Party) partyRow {
 	add(kind == coordv1.Kind_KIND_CHAN && p.GetSide() == coordv1.Side_SIDE_RECEIVE, "to receive")
 	add(p.GetValue() != "", "value "+p.GetValue())
 	add(p.GetGroup() != "", "group "+p.GetGroup())
-	add(p.GetPriority() != 0, fmt.Sprint("priority ", p.GetPriority()))
+	backingOff := p.GetSide() == coordv1.Side_SIDE_RECEIVE && p.GetPriority() == math.MinInt32
+	add(backingOff, "backing off")
+	add(p.GetPriority() != 0 && !backingOff, fmt.Sprint("priority ", p.GetPriority()))
 	add(p.GetPolling(), "polling")
 	add(p.GetDelegated(), "may already be unlocked locally")
 	add(p.GetToken() != 0, fmt.Sprint("token ", p.GetToken()))
@@ -212,10 +214,10 @@ func (v *view) newHolderRow(d *coordv1.Description, p *coordv1.Party) partyRow {
 }
 
 func (v *view) newHistoryRow(kind coordv1.Kind, h *coordv1.PastHold) historyRow {
-	how, reason := humanize.Ending(kind, h.GetEndReason())
+	how, reason := figure.Ending(kind, h.GetEndReason())
 	row := historyRow{
 		Client: link{Text: shorten(humanize.Client(h.GetSessionId(), h.GetWho(), ""))}, Note: shorten(h.GetNote()),
-		Held: humanize.Duration(h.GetHeld().AsDuration()), Ended: h.GetEnded().AsTime().Format("Jan 2, 15:04:05"), How: how, Lost: how == "lost",
+		Held: humanize.Duration(h.GetHeld().AsDuration()), Ended: h.GetEnded().AsTime().Format("Jan 2, 15:04:05"), How: how, Bad: how == "lost" || how == figure.Unacknowledged,
 	}
 	if reason != "" {
 		row.How += ": " + reason

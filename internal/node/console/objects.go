@@ -4,6 +4,7 @@ import (
 	"context"
 	"html/template"
 	"math"
+	"slices"
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -19,6 +20,7 @@ type objectList struct {
 	Rows             []objectRow
 	Total, Contended int64
 	Pager            *pager
+	HasProblems      bool // some row is a queue with problems
 
 	Deadlocks int64 // the number of deadlocks within the list's scope
 	GraphURL  string
@@ -43,6 +45,9 @@ type objectRow struct {
 	Rate, Tokens string // limiters only
 	Limit, Held  int64  // Limit is a limiter's burst or a channel's capacity; Held counts a channel's elements
 	Delayed      int64
+	Problems     string // see humanize.QueueProblems
+	Stuck        bool   // one of the problems needs an operator
+	OldestJob    string
 	DeadLetter   link
 	DeadLetters  int64
 	RedriveURL   string
@@ -104,7 +109,8 @@ func (c *Console) listObjects(ctx context.Context, v *view, req *coordv1.SearchO
 	}
 	list := &objectList{Total: r.GetTotal(), Contended: r.GetContended(), Pager: v.newPager(offset, len(r.GetObjects()), r.GetTotal())}
 	for _, o := range r.GetObjects() {
-		list.Rows = append(list.Rows, v.newObjectRow(o))
+		row := v.newObjectRow(o)
+		list.Rows, list.HasProblems = append(list.Rows, row), list.HasProblems || row.Problems != ""
 	}
 	return list, nil
 }
@@ -115,15 +121,15 @@ func (v *view) newObjectRow(o *coordv1.FoundObject) objectRow {
 		ID: rowID(humanize.Kind(s.GetKind()), s.GetName()), Name: v.objectLink(s.GetKind(), s.GetName()), Kind: humanize.FoundKind(o),
 		Role: humanize.Role(o), State: stateCell(s), Waiting: s.GetWaiting(), Limit: s.GetLimit(), Held: s.GetHeld(), Delayed: s.GetDelayed(),
 		DeadLetter: v.objectLink(coordv1.Kind_KIND_CHAN, o.GetDeadLetter()), DeadLetters: o.GetDeadLetters(),
+		Problems: humanize.QueueProblems(o.GetQueue()), OldestJob: optionalDuration(o.GetQueue().GetOldestAge()),
+		LongestWait: optionalDuration(o.GetLongestWait()),
+		Stuck:       slices.ContainsFunc(humanize.DiagnoseQueue(o.GetQueue()), func(f humanize.QueueFinding) bool { return f.Severity >= humanize.Warning }),
 	}
 	if o.GetShards() != nil {
 		row.State, row.Unowned = humanize.FoundShards(o), o.GetShards().GetUnowned() > 0
 	} else if p := s.GetHolder(); p != nil {
 		row.Holder, row.Note = v.clientLink(p.GetSessionId(), p.GetWho()), shorten(p.GetNote())
 		row.HeldFor = humanize.Duration(p.GetFor().AsDuration())
-	}
-	if o.GetLongestWait() != nil {
-		row.LongestWait = humanize.Duration(o.GetLongestWait().AsDuration())
 	}
 	if b := s.GetBucket(); b != nil {
 		row.Rate, row.Limit, row.Tokens = humanize.Rate(b.GetRate()), b.GetBurst(), humanize.Count(int64(math.Floor(s.GetTokens())))

@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -33,6 +34,9 @@ type view struct {
 	Cluster  *clusterSummary // nil if the cluster's status was not loaded
 	Content  any             // its type depends on the page; not shown if there is a Problem
 	Problem  *problem
+
+	FormID    uint64 // identifies the page's confirmation form; see formLog
+	Submitted string // for the result of a form, the time at which it was first submitted
 
 	rights *rights.Rights // nil allows everything
 	path   string
@@ -157,6 +161,28 @@ func shorten(text string) string {
 		text = string(runes[:most]) + "…"
 	}
 	return humanize.Sanitize(text)
+}
+
+// multiline is like humanize.Sanitize, but keeps line breaks and indentation. Show the result with the template "reason".
+func multiline(text string) string {
+	lines := strings.Split(strings.TrimSpace(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", "    ").Replace(text)), "\n")
+	for i, line := range lines {
+		lines[i] = humanize.Sanitize(line)
+	}
+	return strings.Join(lines, "\n")
+}
+
+// excerpt is like multiline, but for a row of a list. It keeps the first two lines and the last, because a stack trace
+// has its message at one end or the other.
+func excerpt(text string) string {
+	lines := strings.Split(multiline(text), "\n")
+	if len(lines) > 4 {
+		lines = []string{lines[0], lines[1], "…", lines[len(lines)-1]}
+	}
+	for i, line := range lines {
+		lines[i] = shorten(line)
+	}
+	return strings.Join(lines, "\n")
 }
 
 // rowID returns a stable HTML id for a table row. console.js matches rows by id when it updates the page, so that the
