@@ -169,6 +169,8 @@ func (s *shop) views(b *tab) []view {
 	release := eval[string](b, `() => document.querySelector('a[href^="/console/release"]').getAttribute("href")`)
 	b.visit(objectPath("channel", emailQueue))
 	letter := eval[string](b, `() => document.querySelector("#dead-letters a").getAttribute("href")`)
+	b.visit("/console/jobs?name=" + emailQueue)
+	job := eval[string](b, `() => document.querySelector("#jobs a").getAttribute("href")`)
 	return []view{
 		{"objects", "/console/", "A deadlock"},
 		{"objects-none", "/console/?q=nothing", "No matching objects"},
@@ -185,6 +187,8 @@ func (s *shop) views(b *tab) []view {
 		{"session", "/console/session?id=" + session, stockLock},
 		{"usage", "/console/usage?prefix=emails/", "channel_bytes"},
 		{"letter", letter, "receipt for order 17"},
+		{"jobs", "/console/jobs?name=" + emailQueue, "receipt for order 41"},
+		{"job", job, "Remove the job"},
 		{"members", "/console/members", "healthy"},
 		{"activity", "/console/activity", "Commits"},
 		{"revoke", "/console/revoke?id=" + session, "Revoke the session"},

@@ -93,6 +93,7 @@ func TestUsageAndSingleDeadLetters(t *testing.T) {
 	b.wantCount("#dead-letters", 0)
 	b.visit(objectPath("channel", name))
 	b.follow("#dead-letters a.button", "Show")
+	b.want("#element", "hidden", "acquire permission")
 	b.wantCount("#confirm", 0)
 	b.expectFailedRequests()
 	for path, want := range map[string]int{
