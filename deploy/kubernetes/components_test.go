@@ -123,7 +123,7 @@ func TestQuotasFitThePod(t *testing.T) {
 		case name == "waits":
 			state += amount(value) * (16 << 10)
 		case strings.HasSuffix(name, "_bytes"):
-			state += amount(value) * 200 / 128 // the worst case: empty channel elements
+			state += amount(value) * 220 / 128 // the worst case: empty channel elements
 		default:
 			state += amount(value) * 600
 		}

@@ -69,9 +69,8 @@ func (r *harness) saved() []byte {
 // of elements that remain; it was n before the last entry.
 func (r *harness) finishSteps(n int64, left func() int64) {
 	r.tb.Helper()
-	copied, err := machine.Restore(bytes.NewReader(r.saved()))
-	testenv.Must(r.tb, err)
-	restored := &harness{tb: r.tb, machine: copied, index: r.index}
+	r.check()
+	restored := &harness{tb: r.tb, machine: restoreCopy(r.tb, r.machine), index: r.index}
 	for more := true; more; more = r.advance() {
 		if n-left() > workPerStep {
 			r.tb.Fatalf("one entry has handled %d of %d elements", n-left(), n)

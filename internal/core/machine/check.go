@@ -404,7 +404,7 @@ func (c *checker) channelQueues(on core.Object, q *channelWaiters) {
 	case !exists: // all waiters accept any capacity, and no call has specified one yet
 	case t.State == core.ChannelClosed && q.senders > 0:
 		c.failf(6, "%v is closed, but %d senders wait", on, q.senders)
-	case t.State == core.ChannelClosed && t.Held == t.Aside:
+	case t.State == core.ChannelClosed && t.Held == t.Aside && (t.Aside == 0 || t.Policy.DeadLetter != ""):
 		c.failf(3, "%v is closed and empty, but %d receivers wait", on, q.receivers)
 	case t.Limit == 0 && q.senders > 0 && q.receivers > 0 && len(q.ids) > 1:
 		c.failf(3, "%v has no buffer, but %d senders and %d receivers of %d calls wait", on, q.senders, q.receivers, len(q.ids))

@@ -199,7 +199,7 @@ func Unused(e raftstore.Entry) bool {
 		}
 		switch c.(type) {
 		case *machine.Bootstrap, *machine.Upgrade, *machine.SetQuota, *machine.WallTime, *machine.Checkpoint, *machine.HashReport,
-			*machine.Sessions, *machine.Describe, *machine.List, *machine.Read:
+			*machine.SetChannelLimit, *machine.Sessions, *machine.Describe, *machine.List, *machine.Read:
 		default:
 			return false
 		}
