@@ -196,6 +196,8 @@ func outcomeError(o *coordv1.Outcome) error {
 		}
 		d := descriptionFrom(o.GetDescription())
 		return &BusyError{Kind: d.Kind, Name: d.Name, Holders: d.Holders, Waiting: d.Waiting}
+	case coordv1.Code_CODE_TIMED_OUT:
+		return fmt.Errorf("%w: the wait limit has been reached", ErrBusy)
 	case coordv1.Code_CODE_INVALID:
 		if o.GetValue() == core.MaxPermits { // older nodes report unsupported ops with this value
 			return fmt.Errorf("%w: an older node does not support this operation; upgrade all nodes", ErrInvalid)

@@ -366,7 +366,7 @@ func TestChanResizeRefused(t *testing.T) {
 		c := cluster.Dial()
 		ch := client.NewChan[int](c, "c", 0)
 		wantErr(t, ch.Resize(t.Context(), 1), client.ErrNotFound)
-		for _, capacity := range []int{-1, 0, 65_537} {
+		for _, capacity := range []int{-1, 0, 1_048_577} {
 			wantErr(t, ch.Resize(t.Context(), capacity), client.ErrInvalid)
 		}
 		wantErr(t, client.NewChan[int](c, "", 1).Resize(t.Context(), 1), client.ErrInvalid)

@@ -15,7 +15,8 @@ import (
 //  3. awaitWork gives the program a short time to stop.
 //  4. end asks the cluster to release everything. This step is postponed while a hold is in use.
 
-const closeTimeout = time.Second // for sending the last releases
+// closeTimeout limits the wait for the last releases, unless they include a receive; see withdraw.go.
+const closeTimeout = time.Second
 
 // Shutdown gracefully shuts down the client. It stops accepting new work and waits until all holds are
 // released and all tasks started by [WaitGroup.Go] or [WaitGroup.GoContext] have finished. It then closes
@@ -64,6 +65,10 @@ func (c *Client) Shutdown(ctx context.Context) (err error) {
 // but you can extend it with [WithEndEarly]. If a callback is still running by then, for example because
 // it is the caller of Close, its lock, permits, leadership or Once run are kept until it returns, as
 // described for [Client.Shutdown]. Jobs are always returned to their channel.
+//
+// Close then waits about a second for the cluster to confirm. If a receive or a job is outstanding, it
+// keeps trying through a leader change, because the cluster would otherwise deliver jobs to the closed
+// client and count failed attempts. It logs a warning and gives up after 10 s, or when the lease ends.
 //
 // After Close, methods without an error result behave as if the program were exiting. Pending and
 // future Lock calls block forever, and Unlock does not panic.
@@ -216,6 +221,7 @@ func (s *session) flush(leave bool) bool {
 			s.protocol.End(c.id)
 		}
 	}
+	receiving, lease := s.isReceiving(), s.lease
 	if leave {
 		last.id, s.isEnding = s.protocol.Close(), true
 	} else {
@@ -226,11 +232,18 @@ func (s *session) flush(leave bool) bool {
 	s.mu.Unlock()
 	s.wakeSender()
 
-	t := time.NewTimer(s.conn.latency.scale(closeTimeout))
-	defer t.Stop()
+	limit := s.conn.latency.scale(closeTimeout)
+	if receiving {
+		limit = withdrawTimeout
+	}
+	answered := false
 	select {
 	case <-last.done:
-	case <-t.C:
+		answered = true
+	case <-time.After(limit):
+	}
+	if receiving {
+		s.warnUnlessWithdrawn(answered, lease)
 	}
 	return true
 }

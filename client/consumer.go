@@ -55,48 +55,79 @@ func (s *consumer[T]) serve() {
 	}
 }
 
-// take waits for the next job. If the job arrives while the worker is backing off or shutting down,
-// take requeues it and returns nil, nil.
-//
-// take also acknowledges the previous job. It sends the acknowledgement immediately after requesting
-// the next job, so the cluster can commit both together. The request must come first, because
-// otherwise the cluster might find the channel empty and unused, and remove it.
-func (s *consumer[T]) take() (job *Delivery[T], err error) {
+// take waits for the next job. It returns nil, nil if it should be called again, for example because it has
+// requeued a job that arrived during a shutdown.
+func (s *consumer[T]) take() (*Delivery[T], error) {
 	ch := s.channel.Load()
-	priority := ch.cfg.priority
-	if s.pace.isFailing() {
+	if backingOff, _ := s.pace.state(); backingOff {
 		s.acknowledge()
-		if s.pace.awaitTurn(s.taking, s.session.refusal(s.taking)) {
-			defer s.pace.endTurn()
-			priority = retry.FailingPriority
+		if endTurn := s.pace.awaitTurn(s.taking, s.session.refusal(s.taking)); endTurn != nil {
+			defer endTurn()
+			return s.takeDuringBackoff(ch)
 		}
 	}
-	err = ch.followCapacity(func(handle *Chan[T]) error {
+	return s.takeAny(ch, ch.cfg.priority)
+}
+
+// takeDuringBackoff prefers a fresh job, and probes if the interval elapses without one.
+func (s *consumer[T]) takeDuringBackoff(ch *Chan[T]) (*Delivery[T], error) {
+	_, left := s.pace.state()
+	switch job, err := ch.recvFresh(s.taking, s.request(ch, ch.cfg.priority), left); {
+	case err == nil:
+		return s.accept(job, true), nil
+	case !errors.Is(err, errNoFreshJob):
+		return nil, err
+	}
+	if backingOff, left := s.pace.state(); !backingOff || left > 0 { // another job has ended in the meantime
+		return nil, nil
+	}
+	return s.takeAny(ch, retry.FailingPriority)
+}
+
+// takeAny waits for a job, whether or not it has failed before.
+//
+// It also acknowledges the previous job. It sends the acknowledgement immediately after requesting
+// the next job, so the cluster can commit both together. The request must come first, because
+// otherwise the cluster might find the channel empty and unused, and remove it.
+func (s *consumer[T]) takeAny(ch *Chan[T], priority int) (*Delivery[T], error) {
+	err := ch.followCapacity(func(handle *Chan[T]) error {
 		if handle != ch {
 			s.channel.Store(handle)
 		}
 		if c := s.receive; c == nil || c.channel != &handle.untypedChan || int(c.request.wait.GetPriority()) != priority {
-			cfg := handle.cfg
-			cfg.priority = priority
-			s.receive = &DeliveryCase[T]{channel: &handle.untypedChan, request: handle.deliveryRequest(cfg)}
-			s.receive.request.worker = true
+			s.receive = &DeliveryCase[T]{channel: &handle.untypedChan, request: s.request(handle, priority)}
 		}
 		chosen, err := selectCase(s.taking, selectOptions{sent: func(*call) { s.acknowledge() }}, s.receive)
 		if chosen != nil {
 			s.loop.Establish()
 		}
+		if chosen != nil && err != nil { // a job that cannot be decoded must count as a probe too, or it would spin
+			s.pace.admit(1)
+		}
 		return err
 	})
-	switch job = s.receive.Delivery; {
-	case err != nil:
+	job, err := s.receive.result(err)
+	if err != nil {
 		return nil, err
-	case job == nil:
-		return nil, ErrClosed
-	case s.taking.Err() != nil || !s.pace.admit():
-		s.session.releaseUnused(job.hold)
-		job = nil
 	}
-	return job, nil
+	return s.accept(job, s.pace.admit(job.Attempt)), nil
+}
+
+func (s *consumer[T]) request(ch *Chan[T], priority int) *acquireRequest {
+	cfg := ch.cfg
+	cfg.priority = priority
+	r := ch.deliveryRequest(cfg)
+	r.worker, r.open = true, &s.open
+	return r
+}
+
+// accept returns job if it may run. Otherwise it requeues the job and returns nil.
+func (s *consumer[T]) accept(job *Delivery[T], admitted bool) *Delivery[T] {
+	if admitted && s.taking.Err() == nil {
+		return job
+	}
+	s.session.releaseUnused(job.hold)
+	return nil
 }
 
 // run calls the user's function. On success, it stores the job in s.finished to be acknowledged. A function
@@ -136,7 +167,9 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 		}
 		s.finished = job
 	}
-	s.pace.succeeded()
+	if s.finished != nil || job.acknowledged.Load() { // a rejected or requeued job says nothing about the worker
+		s.pace.succeeded()
+	}
 	if job.hold.endError() != nil { // acknowledge now, because Close stops waiting when run returns
 		s.acknowledge()
 	}

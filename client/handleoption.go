@@ -132,8 +132,8 @@ func WithCodec(c Codec) HandleOption {
 	return handleOption{"WithCodec", kinds(KindMap, KindChan), func(h *handleConfig) { h.codec = c }}
 }
 
-// WithMaxWorkerBackoff sets the maximum time that [Chan.Work] waits between jobs after a failure. The
-// default is 10 s. Lower it if bursts of failing jobs are normal and must not delay the queue.
+// WithMaxWorkerBackoff sets the maximum interval between retries while [Chan.Work] is backing off. The
+// default is 10 s. Lower it if a worker should get through the retries of bad jobs more quickly.
 //
 // A value of 0 disables the backoff. A broken worker can then quickly exhaust the retries of valid jobs.
 func WithMaxWorkerBackoff(d time.Duration) HandleOption {

@@ -2,28 +2,31 @@ package client
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/retry"
 )
 
-// A pacer throttles a worker after a job fails. Until a job succeeds, the worker may start only one
-// job per backoff interval.
+// A pacer shares a [retry.WorkerBackoff] among a worker's consumers. While the worker backs off, they take turns to
+// receive.
 type pacer struct {
-	turn     chan struct{} // lets only one consumer of a failing worker receive at a time
 	logger   *slog.Logger
 	logLimit retry.LogLimit
 
-	mu        sync.Mutex
-	recovered chan struct{} // closed by the next success; nil unless the worker is failing
-	backoff   retry.WorkerBackoff
-	next      time.Time // earliest start time for the next job
+	mu      sync.Mutex
+	backoff retry.WorkerBackoff
+
+	// Each period of backoff has its own channels, so a receive that outlasts one period cannot block the next.
+	turn      chan struct{} // full while a consumer is receiving; nil unless the worker is backing off
+	recovered chan struct{} // closed by the next success
 }
 
 func newPacer(maxBackoff time.Duration, logger *slog.Logger) *pacer {
-	return &pacer{turn: make(chan struct{}, 1), logger: logger, backoff: retry.WorkerBackoff{Max: maxBackoff}}
+	return &pacer{logger: logger, backoff: retry.WorkerBackoff{Max: maxBackoff}}
 }
 
 func (p *pacer) failed(attempt int) {
@@ -31,82 +34,81 @@ func (p *pacer) failed(attempt int) {
 		return
 	}
 	if p.logLimit.ShouldLog() {
-		p.logger.Warn("worker is backing off until a job succeeds; use WithMaxWorkerBackoff to change the maximum delay", "max", p.backoff.Max)
+		p.logger.Warn("worker is delaying retries until a job succeeds; use WithMaxWorkerBackoff to change the maximum interval", "max", p.backoff.Max)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.recovered == nil {
-		p.recovered = make(chan struct{})
+	if p.turn == nil {
+		p.turn, p.recovered = make(chan struct{}, 1), make(chan struct{})
 	}
 	p.backoff.Failed(attempt)
-	p.next = time.Now().Add(p.backoff.Pause())
 }
 
 func (p *pacer) succeeded() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.backoff.Succeeded()
-	if p.recovered != nil {
+	if p.turn != nil {
 		close(p.recovered)
-		p.recovered = nil
+		p.turn, p.recovered = nil, nil
 	}
 }
 
-// admit reports whether a received job may start now. It returns false while the worker is backing off
-// after a failure. Jobs can still arrive during the backoff, because a worker can request several jobs
-// at once.
-func (p *pacer) admit() bool {
+func (p *pacer) admit(attempt int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.recovered == nil {
-		return true
-	}
-	if time.Now().Before(p.next) {
-		return false
-	}
-	p.backoff.Paused()
-	p.next = time.Now().Add(p.backoff.Pause())
-	return true
+	return p.backoff.Admit(attempt)
 }
 
-func (p *pacer) isFailing() bool {
-	recovered, _ := p.state()
-	return recovered != nil
-}
-
-func (p *pacer) state() (recovered <-chan struct{}, left time.Duration) {
+// state returns whether the worker is backing off, and the rest of its interval.
+func (p *pacer) state() (active bool, left time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.recovered, time.Until(p.next)
+	return p.backoff.Active(), p.backoff.Left()
 }
 
-// awaitTurn blocks until the backoff has elapsed and it is the caller's turn to receive. If it returns
-// true, the caller must call endTurn. It returns false if the worker recovers, ctx is done, or the
-// client starts closing.
-func (p *pacer) awaitTurn(ctx context.Context, closing <-chan struct{}) bool {
-	recovered, _ := p.state()
-	wait := func(turn chan<- struct{}, pause <-chan time.Time) bool {
-		select {
-		case turn <- struct{}{}:
-			return true
-		case <-pause:
-			return true
-		case <-recovered:
-		case <-ctx.Done():
-		case <-closing:
-		}
-		return false
+// awaitTurn blocks until it is the caller's turn to receive, and returns the function that ends the turn. It returns
+// nil if the worker recovers, ctx is done, or the client starts closing.
+func (p *pacer) awaitTurn(ctx context.Context, closing <-chan struct{}) (endTurn func()) {
+	p.mu.Lock()
+	turn, recovered := p.turn, p.recovered
+	p.mu.Unlock()
+	if turn == nil {
+		return nil
 	}
-	if recovered == nil || !wait(p.turn, nil) {
-		return false
+	select {
+	case turn <- struct{}{}:
+		return func() { <-turn }
+	case <-recovered:
+	case <-ctx.Done():
+	case <-closing:
 	}
-	for _, left := p.state(); left > 0; _, left = p.state() { // further failures extend the backoff
-		if !wait(nil, time.After(left)) {
-			p.endTurn()
-			return false
-		}
-	}
-	return true
+	return nil
 }
 
-func (p *pacer) endTurn() { <-p.turn }
+var errNoFreshJob = errors.New("no fresh job arrived in time")
+
+// recvFresh is like RecvAck, but receives only a job that has not failed. It modifies r, which must be a new
+// deliveryRequest.
+//
+// If the cluster delivers no job, recvFresh returns errNoFreshJob, but only once the time d has passed. The reason
+// does not matter. A cluster that is too old for such a receive thus turns it into a plain delay, and the probe that
+// follows reports any other error.
+func (ch *Chan[T]) recvFresh(ctx context.Context, r *acquireRequest, d time.Duration) (*Delivery[T], error) {
+	elapsed := time.NewTimer(d)
+	defer elapsed.Stop()
+	r.wait.Arms[0].FreshOnly, r.wait.WaitLimit = true, optionalDuration(d)
+	r.minVersion = max(r.minVersion, core.VersionOfJobs)
+	c := &DeliveryCase[T]{channel: &ch.untypedChan, request: r}
+	if chosen, err := selectCase(ctx, selectOptions{try: d <= 0}, c); chosen != nil {
+		return c.result(err)
+	}
+	select {
+	case <-elapsed.C:
+		return nil, errNoFreshJob
+	case <-ctx.Done():
+		return nil, contextEnded(ctx, ch.ref.String(), nil)
+	case <-ch.session.refusal(ctx):
+		return nil, opError(ch.ref, ErrClientClosed)
+	}
+}

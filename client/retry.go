@@ -13,8 +13,8 @@ import (
 
 // A RetryPolicy controls what happens to a channel element after a failed delivery attempt. An attempt
 // counts as failed unless the receiver calls [Delivery.Ack] or [Delivery.Requeue]. For example, it
-// fails if the receiver crashes. It does not count if the reason passed to [Delivery.Fail] includes the
-// error of a full cluster. The zero policy retries immediately and indefinitely.
+// fails if the receiver crashes. It does not count if the reason passed to [Delivery.Fail] matches
+// [ErrLimit]. The zero policy retries immediately and indefinitely.
 type RetryPolicy struct {
 	// MaxAttempts is the number of failed attempts after which the element moves to the dead-letter
 	// channel. Zero means no limit.
@@ -54,6 +54,9 @@ func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
 		return opError(op, err)
 	}
 	if err := ch.session.requireVersion(ctx, op, core.VersionOfRetries, waitTimers{}); err != nil {
+		return err
+	}
+	if err := ch.session.requireCapacity(ctx, op, ch.capacity); err != nil {
 		return err
 	}
 	_, err := ch.session.invoke(ctx, op, clientsession.ClassChange, &coordv1.Op{Op: &coordv1.Op_SetRetryPolicy{

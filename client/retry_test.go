@@ -95,7 +95,7 @@ func TestUndecodableElementIsDead(t *testing.T) {
 			client.NewChan[any](c, "jobs", 4).Send(v)
 		}
 		jobs.Close()
-		if _, err := jobs.RecvAck(ctx); !strings.Contains(fmt.Sprint(err), "dead-letter channel: decode as json") {
+		if _, err := jobs.RecvAck(ctx); !strings.Contains(fmt.Sprint(err), "dead letter: decode as json") {
 			t.Errorf("RecvAck: %v", err)
 		}
 		var got []int

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
 )
 
@@ -15,6 +16,17 @@ const initialVersion = 1
 // errStillForming is transient, so long-running calls retry it.
 var errStillForming = fmt.Errorf("%w: %w", errors.ErrUnsupported,
 	unavailableError("the cluster is new, and enables this operation once all of its members are running"))
+
+// largeCapacity names the feature of core.VersionOfBacklogs in errors.
+const largeCapacity = " with a capacity above 65,536"
+
+// requireCapacity returns an error if the cluster is too old for a channel with the given capacity.
+func (s *session) requireCapacity(ctx context.Context, op string, capacity int) error {
+	if capacity <= core.DefaultCapacity {
+		return nil
+	}
+	return s.requireVersion(ctx, op+largeCapacity, core.VersionOfBacklogs, waitTimers{})
+}
 
 // requireVersion returns an error if the cluster's state machine version is lower than the given
 // version. Call it before using a newer feature, because older nodes silently ignore unknown fields.

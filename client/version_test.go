@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,6 +11,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/coordtest"
 	"coordd.dev/internal/testenv"
 )
 
@@ -122,6 +124,40 @@ func TestVersionQuestionKeepsTimeLimits(t *testing.T) {
 		n.answer(t, <-n.ops, coordv1.Code_CODE_DONE)
 		wantEqual(t, "Allow", <-allowed, false)
 		wantAfter(t, began, 5*time.Second)
+	})
+}
+
+func TestLargeCapacity(t *testing.T) {
+	const capacity = 65_537
+	calls := func(t *testing.T, c *client.Client) []func() error {
+		ctx, ch := t.Context(), client.NewChan[int](c, "c", capacity)
+		return []func() error{
+			func() error { return ch.SetRetryPolicy(ctx, client.RetryPolicy{Backoff: time.Second}) },
+			func() error { return ch.SendContext(ctx, 1) },
+			func() error { return errOf(ch.SendAll(ctx, slices.Values([]int{2}))) },
+			func() error { return errOf(ch.RecvAck(ctx)) },
+			func() error { return client.NewChan[int](c, "c", 1).Resize(ctx, capacity) },
+			func() error { return ch.CloseContext(ctx) },
+		}
+	}
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		for _, call := range calls(t, cluster.Dial()) {
+			testenv.Must(t, call())
+		}
+	})
+	synctest.Test(t, func(t *testing.T) { // an old cluster
+		n, c := dialManualNode(t)
+		for i, call := range calls(t, c) {
+			result, op := begin(call), <-n.ops
+			if op.GetRequireVersion().GetVersion() == 6 {
+				n.answer(t, op, coordv1.Code_CODE_DONE)
+				op = <-n.ops
+			}
+			n.answer(t, op, coordv1.Code_CODE_INVALID)
+			if err := <-result; !errors.Is(err, errors.ErrUnsupported) || !strings.Contains(err.Error(), "capacity above 65,536") {
+				t.Errorf("call %d: %v", i, err)
+			}
+		}
 	})
 }
 

@@ -30,20 +30,18 @@ const (
 // The context passed to f is cancelled if the delivery is lost. Work itself keeps running through lost
 // deliveries, cluster outages, exhausted quotas and temporary loss of permission.
 //
-// After a failure, Work backs off: it starts only one job per interval and lets other waiting
-// receivers go first. The next successful job restores full speed. Without this backoff, a broken
-// worker could quickly exhaust the retries of valid jobs.
-//
-// The backoff interval starts at 100 ms and doubles up to a maximum ([WithMaxWorkerBackoff], 10 s by
-// default). If the failing jobs are all retries, the interval grows more slowly. Such failures suggest
-// a problem with the jobs rather than the worker. This exception applies only after the worker's first
-// successful job.
+// After a failure, Work backs off until a job succeeds. It lets other waiting receivers go first, and
+// retries only one failed job per interval. This keeps a broken worker from exhausting the attempts of
+// valid jobs. The interval starts at 100 ms and doubles up to a maximum ([WithMaxWorkerBackoff], 10 s by
+// default). Jobs that have not failed yet are not delayed, unless the policy allows only one attempt.
+// A rejected job neither starts nor ends the backoff.
 //
 // When ctx is done, Work shuts down gracefully. It stops receiving and gives running jobs a grace
 // period to finish ([WithGrace], 20 s by default). It then cancels their contexts and waits for them
 // to return. Jobs that fail or are cancelled are requeued, which does not count as a failed attempt.
 // That includes a cancelled job that returns nil. If such a job has finished its work, it can call
-// [Delivery.Ack] itself.
+// [Delivery.Ack] itself. Finally, Work waits for the cluster to confirm the shutdown, as [Client.Close]
+// does for receives and jobs.
 //
 // Work returns nil after a graceful shutdown, or once ch is closed and drained. Work also shuts down
 // if the client is closed or the cluster reports a permanent error, such as [ErrForbidden] at startup.
@@ -73,7 +71,8 @@ func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context
 		w.startConsumer()
 	}
 	w.consumers.Wait()
-	defer time.AfterFunc(settleTimeout, endAnswers).Stop()
+	defer time.AfterFunc(withdrawTimeout, endAnswers).Stop()
+	ch.session.awaitWithdrawal(w.answering, &w.open)
 	w.acknowledgements.Wait()
 	if err := w.failure.Load(); err != nil {
 		return fmt.Errorf("work on %w", *err)
@@ -87,6 +86,7 @@ type worker[T any] struct {
 	channel atomic.Pointer[Chan[T]] // a handle with the capacity that the cluster last accepted
 	pace    *pacer
 	loop    *loop
+	open    counter // receives and jobs that the cluster has not ended yet
 
 	// A graceful shutdown cancels these contexts in order.
 	taking, working, answering context.Context    //nolint:containedctx // scoped to one Work call

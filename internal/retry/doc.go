@@ -3,8 +3,8 @@
 //
 // [Decide] implements the error policy, which is documented in docs/services.md and specified for
 // all clients by clients/vectors/values/policy.json. A [Call] holds the policy's state for one call.
-// A [WorkerBackoff] slows down a worker whose jobs fail. [Spread] keeps the clients of a large
-// fleet from acting at the same moment.
+// A [WorkerBackoff] limits the retries of a worker whose jobs fail. [Spread] keeps the clients of a
+// large fleet from acting at the same moment.
 //
 // The package only makes decisions. Its callers do the waiting, logging and reconnecting.
 package retry

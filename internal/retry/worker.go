@@ -1,53 +1,78 @@
 package retry
 
 import (
-	"cmp"
+	"errors"
 	"math"
 	"time"
 )
 
-// FailingPriority is the priority that a failing worker uses to receive jobs, so that all other
-// workers are served first.
+// FailingPriority is the priority of a probe, so that all other workers are served first.
 const FailingPriority = math.MinInt32
 
-// The initial backoff delay for a failing worker, and the default maximum.
+// The initial backoff interval of a failing worker, and the default maximum.
 const (
 	MinFailurePause = 100 * time.Millisecond
 	MaxFailurePause = 10 * time.Second
 )
 
-// A WorkerBackoff computes how long a worker should wait between jobs after a failure. The backoff
-// continues until a job succeeds. It keeps a broken worker from rapidly using up every job's retry
-// attempts.
-//
-// The delay doubles each time, up to a limit that depends on which jobs fail. If jobs fail on their
-// first attempt, the limit grows quickly, because the worker is probably broken. If only retried jobs
-// fail, the limit grows slowly, because the jobs themselves are probably bad. This keeps a backlog of
-// bad jobs from stalling a healthy worker for hours.
-type WorkerBackoff struct {
-	Max time.Duration // maximum delay; 0 disables the backoff
+// ErrNotWithdrawn is the error in the client's warning that it has stopped without the cluster's confirmation.
+// coordctl prints that warning.
+var ErrNotWithdrawn = errors.New("the cluster has not confirmed that this receiver has stopped")
 
-	pause time.Duration // the next delay; 0 unless the worker is failing
-	limit time.Duration // current upper bound on the delay; 0 until the first job has ended
+// FreshKey is the context key under which coordctl passes a time.Duration to client.Chan.RecvAck. The call then
+// waits that long for a fresh job, and fails if there is none.
+type FreshKey struct{}
+
+// A WorkerBackoff limits how often a failing worker retries jobs. A worker cannot tell whether it is broken or its
+// jobs are bad. In either case, it is safe to run each job once, but not to use up the remaining attempts.
+//
+// A failed job starts the backoff, and a successful one ends it. In between, the worker makes one receive at a time:
+//
+//  1. It waits for a fresh job, which is one that has never failed, for the time that Left returns.
+//  2. If there is none and the interval has elapsed, it receives any job with FailingPriority. This is the probe.
+//
+// New jobs therefore never wait for the backoff, and a worker that only fails retries one job per interval.
+//
+// A WorkerBackoff is not safe for concurrent use.
+type WorkerBackoff struct {
+	Max time.Duration // maximum interval; 0 disables the backoff
+
+	interval time.Duration // 0 unless the worker is backing off
+	start    time.Time     // of the current interval
 }
 
-// Succeeded resets the backoff after a job succeeds.
-func (b *WorkerBackoff) Succeeded() { b.pause, b.limit = 0, MinFailurePause }
+// Active reports whether the worker is backing off.
+func (b *WorkerBackoff) Active() bool { return b.interval > 0 }
+
+// Left returns the time until the worker may probe, or 0 if it may do so now.
+func (b *WorkerBackoff) Left() time.Duration { return max(0, b.interval-time.Since(b.start)) }
+
+// Succeeded ends the backoff.
+func (b *WorkerBackoff) Succeeded() { b.interval = 0 }
 
 // Failed records that a job failed on the given attempt. Attempts are numbered from 1.
 func (b *WorkerBackoff) Failed(attempt int) {
-	limit := cmp.Or(b.limit, b.Max) // a worker that has never succeeded may have been broken from the start
-	if attempt == 1 {
-		limit *= 4
+	switch {
+	case !b.Active():
+		b.restart(MinFailurePause)
+	case attempt > 1: // if first attempts restarted the interval too, steady arrivals would starve the retries
+		b.restart(b.interval)
 	}
-	// Raise the limit with each attempt at the same job. Without a retry policy, a bad job is retried forever, so its
-	// retries must slow down.
-	limit = max(limit, time.Duration(attempt)*MinFailurePause)
-	b.pause, b.limit = min(max(b.pause, MinFailurePause), b.Max), min(limit, b.Max)
 }
 
-// Pause returns the time until the next job, or 0 if the worker is not failing.
-func (b *WorkerBackoff) Pause() time.Duration { return b.pause }
+// Admit reports whether the worker may run a job from a receive that was not limited to fresh jobs. If not, the
+// worker must requeue it. Such a job can arrive during the interval, because its receive might have been sent
+// earlier. Once the interval has elapsed, the job counts as the probe, and the interval doubles.
+func (b *WorkerBackoff) Admit(attempt int) bool {
+	if b.Left() > 0 {
+		return attempt == 1
+	}
+	if b.Active() {
+		b.restart(2 * b.interval)
+	}
+	return true
+}
 
-// Paused records that the worker has finished waiting. It doubles the next delay, up to the limit.
-func (b *WorkerBackoff) Paused() { b.pause = min(2*b.pause, b.limit) }
+func (b *WorkerBackoff) restart(interval time.Duration) {
+	b.interval, b.start = min(interval, b.Max), time.Now()
+}

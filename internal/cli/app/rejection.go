@@ -2,21 +2,21 @@ package app
 
 import (
 	"crypto/rand"
+	"errors"
 	"os"
 	"path/filepath"
 
-	"coordd.dev/internal/core"
+	"coordd.dev/client"
 )
 
-// A job that fails because the cluster is full does not use up an attempt, provided that its failure reason says so
+// A job that fails because of a quota or a full cluster does not use up an attempt, provided that its worker says so
 // (rule E11). A script, however, reports only an exit code. Therefore, if the cluster rejects a coordctl command
-// inside the script, that command writes the rejection to a file. The worker adds the file's contents to the failure
-// reason.
+// inside the script with LIMIT, that command writes the rejection to a file, where the worker finds it.
 
 // envRejectionFile is the environment variable that holds the path of the rejection file.
 const envRejectionFile = "COORD_REJECTION_FILE"
 
-// A RejectionFile is the path at which nested commands report that the cluster is full.
+// A RejectionFile is the path at which nested commands report that they have run into a limit.
 type RejectionFile string
 
 // NewRejectionFile returns a path that others cannot guess. It does not create the file.
@@ -27,19 +27,28 @@ func NewRejectionFile() RejectionFile {
 // Env returns the environment variable that passes the path to a command.
 func (f RejectionFile) Env() string { return envRejectionFile + "=" + string(f) }
 
-// Take removes the file and returns its contents, or "" if no command has been rejected.
-func (f RejectionFile) Take() string {
+// Take removes the file and returns the rejection, which matches [client.ErrLimit]. It returns nil if no command has
+// been rejected.
+func (f RejectionFile) Take() error {
 	text, err := os.ReadFile(string(f))
-	if err == nil {
-		_ = os.Remove(string(f)) // a leftover file is harmless, because each attempt has its own path
+	if err != nil {
+		return nil
 	}
-	return string(text)
+	_ = os.Remove(string(f)) // a leftover file is harmless, because each attempt has its own path
+	return limitError(text)
 }
 
-// reportRejection tells the worker that started this process, if any, that the cluster is full.
+// A limitError is the message of a nested command that has run into a limit.
+type limitError string
+
+func (e limitError) Error() string { return ReasonText(string(e)) }
+
+func (limitError) Unwrap() error { return client.ErrLimit }
+
+// reportRejection tells the worker that started this process, if any, that f is due to a limit.
 func (a *App) reportRejection(f *Failure) {
 	path := a.Getenv(envRejectionFile)
-	if path == "" || !core.ReportsFullCluster(f.Reason) {
+	if path == "" || !errors.Is(classify(f), client.ErrLimit) {
 		return
 	}
 	// If the file cannot be written, the attempt counts like any other failure.

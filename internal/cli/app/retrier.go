@@ -77,8 +77,8 @@ func printRetry(log io.Writer, action string, err error) {
 	fmt.Fprintf(log, "coordctl: %s; retrying\n", f)
 }
 
-// PrintClientRetry prints a record from the client's log if it reports a retry. It skips lost holds,
-// which each command reports in its own way.
+// PrintClientRetry prints a record from the client's log if it reports a retry or an abandoned receive. It
+// skips lost holds, which each command reports in its own way.
 func PrintClientRetry(log io.Writer, r slog.Record) {
 	var call string
 	var err error
@@ -93,6 +93,8 @@ func PrintClientRetry(log io.Writer, r slog.Record) {
 	switch {
 	case errors.Is(err, client.ErrLimit):
 		fmt.Fprintln(log, "coordctl: waiting because a limit was reached: "+humanize.Sanitize(operror.Strip(err).Error()))
+	case errors.Is(err, retry.ErrNotWithdrawn):
+		fmt.Fprintf(log, "coordctl: %s; %s\n", err, r.Message)
 	case call != "" && err != nil && !errors.Is(err, client.ErrLost):
 		printRetry(log, humanize.Sanitize(call), err)
 	}

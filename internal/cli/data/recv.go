@@ -36,8 +36,9 @@ at-most-once: an element is removed on receipt, so it is lost if coordctl fails 
 it.
 
 Use --reasons to read a dead-letter channel, which holds elements that could not be
-processed. The failure reason is printed with each element, after a tab or as JSON. In
-this mode, an element is removed only after it has been printed.
+processed. The failure reason is printed with each element, after a tab or as JSON. Only
+JSON keeps its line breaks. In this mode, an element is removed only after it has been
+printed.
 
 With --ack, delivery is at-least-once: coordctl runs COMMAND for an element and removes
 the element only if COMMAND exits with 0. If COMMAND fails or this host crashes, the
@@ -46,7 +47,8 @@ the queue for later ones. The channel must have a capacity of at least 1.
 
 With --ack --follow, coordctl acts as a worker: it processes elements one at a time and
 continues after failures and outages. After a failure, it backs off until its next
-success: it waits 100ms to 10s before each element and lets other workers go first. Use
+success: it lets other workers go first, and waits 100ms to 10s between elements that have
+failed before. New elements do not wait, unless the policy allows only one attempt. Use
 --max-worker-backoff to change the maximum.
 
 A signal stops both the worker and the running COMMAND; use --grace to let COMMAND finish
@@ -72,8 +74,8 @@ COMMAND receives the element on standard input, along with these environment var
   COORD_DEAD_ATTEMPTS  for a dead letter, the number of attempts made
   COORD_DEAD_REASON    for a dead letter, the reason it failed
 
-A nested coordctl uses COORD_REJECTION_FILE to report that the cluster is full. The attempt
-then does not count.
+A nested coordctl uses COORD_REJECTION_FILE to report that it ran into a quota or a full
+cluster. The attempt then does not count.
 
 Exit codes without --ack:
 
@@ -118,7 +120,7 @@ func recvCommand(a *app.App) *cobra.Command {
 	flags.BoolVar(&f.raw, "raw", false, "do not print a newline after each element")
 	flags.IntVar(&f.count, "count", 1, "number of elements to receive")
 	flags.IntVar(&f.rejectCode, "reject-exit-code", 0, "dead-letter the element immediately if the command exits with `CODE`")
-	flags.Var(&f.maxWorkerBackoff, "max-worker-backoff", "after a failure, wait at most `DUR` between elements; 0 disables the backoff")
+	flags.Var(&f.maxWorkerBackoff, "max-worker-backoff", "after a failure, wait at most `DUR` between retries; 0 disables the backoff")
 	flags.IntVar(&f.capacity, "capacity", client.AnyCapacity, capacityHelp)
 	flags.StringVar(&f.codec, "codec", "raw", codecHelp)
 	onFlagError := cmd.FlagErrorFunc()
@@ -132,9 +134,9 @@ func recvCommand(a *app.App) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if f.ack {
 			cmd.Annotations[app.RunsCommand] = ""
-			return recvAckCommand(a, cmd, &f, args)
+			return explainCapacity(recvAckCommand(a, cmd, &f, args), f.capacity)
 		}
-		return recvPrintCommand(a, cmd, &f, args)
+		return explainCapacity(recvPrintCommand(a, cmd, &f, args), f.capacity)
 	}
 	return cmd
 }

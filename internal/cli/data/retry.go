@@ -101,7 +101,7 @@ Exit codes: 0 success, 3 channel not found, 5 rejected by the cluster.`,
 	}
 	f.register(cmd)
 	cmd.Flags().BoolVar(&remove, "remove", false, "remove the policy, so that elements are retried immediately and indefinitely")
-	cmd.Flags().IntVar(&capacity, "capacity", capacity, "channel capacity, 1 to 65536; creates the channel if needed; -1 accepts any capacity")
+	cmd.Flags().IntVar(&capacity, "capacity", capacity, "channel capacity, 1 to 1048576; creates the channel if needed; -1 accepts any capacity")
 	cmd.Flags().StringVar(&codec, "codec", codec, codecHelp)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		var p client.RetryPolicy
@@ -126,7 +126,7 @@ Exit codes: 0 success, 3 channel not found, 5 rejected by the cluster.`,
 			case missing:
 				return &app.Failure{Action: action, Reason: noSuchChannel, Hint: "pass --capacity N to create it", Code: app.ExitNotFound}
 			}
-			return run.PolicyError(action, args[0], p, err)
+			return explainCapacity(run.PolicyError(action, args[0], p, err), capacity)
 		})
 	}
 	return cmd

@@ -87,7 +87,7 @@ func sendCommand(a *app.App) *cobra.Command {
 	flags.IntVar(&f.capacity, "capacity", client.AnyCapacity, capacityHelp)
 	flags.IntVar(&f.priority, "priority", 0, "elements with a higher priority are received first")
 	flags.Var(&f.after, "after", "delay delivery by `DUR`, up to 366d")
-	flags.IntVar(&f.resize, "resize", 0, "change the capacity to `N` (1 to 65536) without sending anything")
+	flags.IntVar(&f.resize, "resize", 0, "change the capacity to `N` (1 to 1048576) without sending anything")
 	flags.StringVar(&f.codec, "codec", "raw", codecHelp)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("resize") {
@@ -115,13 +115,21 @@ func sendCommand(a *app.App) *cobra.Command {
 		f.lines = f.lines && !f.raw // with --raw, the argument "-" does not imply --lines
 		s := &sender{App: a, sendFlags: &f, name: args[0], action: "send " + humanize.Quote(args[0])}
 		return s.withPosition(a.WithSession(cmd.Context(), s.action, func(ctx context.Context, c *client.Client) error {
-			return s.run(ctx, c, values)
+			return explainCapacity(s.run(ctx, c, values), f.capacity)
 		}))
 	}
 	return cmd
 }
 
-const capacityHelp = "channel capacity, 0 to 65536; -1 accepts any capacity"
+const capacityHelp = "channel capacity, 0 to 1048576; -1 accepts any capacity"
+
+// explainCapacity names the capacity as the cause if err reports that the cluster is too old for it.
+func explainCapacity(err error, capacity int) error {
+	if f, ok := errors.AsType[*app.Failure](err); ok && capacity > core.DefaultCapacity && errors.Is(f.Err, errors.ErrUnsupported) {
+		f.Reason = "the cluster has a node that is too old for a capacity above 65536"
+	}
+	return err
+}
 
 // resizeChannel implements send --resize.
 func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) error {
@@ -134,7 +142,7 @@ func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) 
 	case len(args) != 1 || args[0] == "":
 		return app.UsageError(cmd, "expected one CHANNEL and no VALUE, because --resize sends nothing")
 	case capacity < 1 || capacity > core.MaxCapacity:
-		return app.UsageError(cmd, "--resize must be between 1 and 65536")
+		return app.UsageError(cmd, "--resize must be between 1 and 1048576")
 	}
 	action := "send --resize " + humanize.Quote(args[0])
 	return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
@@ -145,7 +153,7 @@ func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) 
 			f.Reason = noSuchChannel
 			f.Hint = "pass --capacity the next time you use the channel"
 		}
-		return err
+		return explainCapacity(err, capacity)
 	})
 }
 
@@ -182,7 +190,7 @@ different capacity or codec.`,
 			if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
 				f.Reason, f.Hint = noSuchChannel, "pass --capacity N to create and close it"
 			}
-			return err
+			return explainCapacity(err, capacity)
 		})
 	}
 	return cmd

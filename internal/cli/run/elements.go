@@ -23,7 +23,7 @@ type ElementSource struct {
 	Follow   bool                // take one element after the other, until the channel is closed and empty
 
 	RejectCode int           // exit code of the command that makes its element a dead letter at once; 0: none
-	MaxBackoff time.Duration // maximum delay between elements after a failure; 0 disables the backoff
+	MaxBackoff time.Duration // maximum interval between retries after a failure; 0 disables the backoff
 }
 
 // ForElements is [Under] for the elements of a channel. It acknowledges an element if the command succeeds,
@@ -87,12 +87,12 @@ func (w *elementWorker) run(ctx context.Context, cmd *process.Command) error {
 	var hold Hold // an unprocessed element to requeue on return, or nil
 	defer func() {
 		if c != nil {
-			w.release(ctx, c, hold)
+			w.leave(ctx, c, hold)
 		}
 	}()
 	for {
 		var err error
-		c, hold, err = w.acquire(ctx, c)
+		c, hold, err = w.next(ctx, c)
 		element, ok := hold.(elementHold)
 		switch {
 		case errors.Is(err, errDrained) && w.source.Follow:
@@ -122,9 +122,53 @@ func (w *elementWorker) run(ctx context.Context, cmd *process.Command) error {
 	}
 }
 
+// leave requeues hold unless it is nil, and closes the session. Unlike release, it waits as long as the client
+// does, because a receive that is left behind would cost a job an attempt. If the cluster does not confirm in time,
+// the client's log says so.
+func (w *elementWorker) leave(ctx context.Context, c *client.Client, hold Hold) {
+	if hold != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+		defer cancel()
+		_ = hold.Unlock(ctx) // Close keeps trying
+	}
+	_ = c.Close() // always nil
+}
+
+// next is like acquire, but follows the backoff. The interval does not count against -n or -w.
+func (w *elementWorker) next(ctx context.Context, c *client.Client) (*client.Client, Hold, error) {
+	if w.backoff.Active() {
+		if hold, err := w.receiveFresh(ctx, c); hold != nil || err != nil {
+			return c, hold, err
+		}
+	}
+	c, hold, err := w.acquire(ctx, c)
+	if element, ok := hold.(elementHold); ok {
+		w.backoff.Admit(element.Attempt) // always true, because no other receive was outstanding
+	}
+	return c, hold, err
+}
+
+// receiveFresh waits for an element that has not failed, until the backoff interval has elapsed. It returns an error
+// only for a signal, because the receive that follows reports any other problem.
+func (w *elementWorker) receiveFresh(ctx context.Context, c *client.Client) (hold Hold, _ error) {
+	left := w.backoff.Left()
+	ctx, cancel := context.WithCancelCause(ctx)
+	wait := w.cancelOnSignal(ctx, cancel)
+	limited, stop := context.WithTimeout(ctx, left+w.answerLimit(dialTimeout)) // so that -n and -w notice an outage
+	defer stop()
+	if d, err := w.channel(c).RecvAck(context.WithValue(limited, retry.FreshKey{}, left)); err == nil {
+		hold = elementHold{d, app.NewRejectionFile()}
+	}
+	cancel(nil)
+	if e := wait(); e != nil {
+		return hold, app.ExitCode(app.ExitSignal + int(e.Sig))
+	}
+	return hold, nil
+}
+
 func (w *elementWorker) channel(c *client.Client) *client.Chan[[]byte] {
 	priority := 0
-	if w.backoff.Pause() > 0 {
+	if w.backoff.Active() {
 		priority = retry.FailingPriority
 	}
 	return client.NewChan[[]byte](c, w.claim.Name, w.capacity.Current(), client.WithCodec(w.source.Codec), client.WithPriority(priority))

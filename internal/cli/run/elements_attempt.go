@@ -30,32 +30,33 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	case stopping && app.AsFailure(err).Code != app.ExitTimeout:
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
 		defer cancel()
-		_ = element.Requeue(ctx) // if this fails, the element is redelivered when the lease expires
+		_ = element.Requeue(ctx) // if this times out, leave keeps trying
 		return false, err
 	}
-	reason := w.failureReason(child, err)
-	if rejection != "" {
-		reason += " after a call was rejected: " + rejection
+	reason := errors.New(w.failureReason(child, err))
+	if rejection != nil {
+		reason = fmt.Errorf("%w after a call was rejected: %w", reason, rejection)
 	}
 	exit, exited := errors.AsType[app.ExitCode](err)
-	if exited && int(exit) == w.source.RejectCode && w.reject(ctx, element, reason) {
-		w.backoff.Succeeded()
+	if exited && int(exit) == w.source.RejectCode && w.reject(ctx, c, element, reason) {
 		return goOn, err
 	}
-	dead, policy := w.giveBack(ctx, c, element, reason)
-	limited := dead || policy.MaxAttempts > 0 || policy.Backoff > 0
+	f := w.giveBack(ctx, c, element, reason)
+	limited := f.dead || f.policy.MaxAttempts > 0 || f.policy.Backoff > 0
 	// After a timeout, continue only if a retry policy applies. Otherwise an element that makes the command
 	// hang would be retried endlessly, and take --max-run each time.
 	goOn = goOn && child != nil && (exited || limited)
-	if goOn || dead {
-		w.warnf("%s: %s %s", w.title(), reason, attemptText(element.Attempt, dead, policy))
+	if goOn || f.dead {
+		w.warnf("%s: %s %s; the element %s", w.title(), reason, attemptText(element.Attempt, f.policy), f)
 	}
 	if !goOn {
 		return false, err
 	}
-	w.backoff.Failed(element.Attempt)
-	err = w.rest(ctx)
-	return err == nil, err
+	if w.backoff.Failed(element.Attempt); w.backoff.Active() && w.backoffLog.ShouldLog() {
+		w.warnf("%s: backing off for up to %s between retries until an element succeeds; use --max-worker-backoff to change this",
+			w.title(), humanize.Duration(w.backoff.Max))
+	}
+	return true, nil
 }
 
 // survive reports whether the worker should continue with the next element. A non-nil err means that
@@ -93,13 +94,13 @@ func (r *runner) failureReason(c *process.Child, err error) string {
 }
 
 // reject makes an element a dead letter, and reports whether the cluster has confirmed that.
-func (w *elementWorker) reject(ctx context.Context, element elementHold, reason string) bool {
+func (w *elementWorker) reject(ctx context.Context, c *client.Client, element elementHold, reason error) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
 	defer cancel()
-	err := element.Reject(ctx, errors.New(reason))
+	err := element.Reject(ctx, reason)
 	switch {
 	case err == nil:
-		w.warnf("%s: %s; the element was rejected and moved to the dead-letter channel", w.title(), reason)
+		w.warnf("%s: %s; the element was rejected and %s", w.title(), reason, w.lookUpFate(ctx, c, true))
 	case errors.Is(err, client.ErrInvalid):
 		w.warnf("%s: --reject-exit-code needs a dead-letter channel; pass --max-attempts or --dead", w.title())
 	default:
@@ -108,53 +109,61 @@ func (w *elementWorker) reject(ctx context.Context, element elementHold, reason 
 	return err == nil
 }
 
-// giveBack ends a failed attempt. It reports whether the element became a dead letter, and returns the
-// channel's retry policy if the worker can determine it.
-func (w *elementWorker) giveBack(ctx context.Context, c *client.Client, element elementHold, reason string) (dead bool, p client.RetryPolicy) {
+// giveBack ends a failed attempt.
+func (w *elementWorker) giveBack(ctx context.Context, c *client.Client, element elementHold, reason error) fate {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
 	defer cancel()
 	// If Fail returns an error, as it does on an old cluster, the element is still given back, but without the reason.
-	dead, err := element.Fail(ctx, errors.New(reason))
-	if w.source.Policy != nil {
-		p = *w.source.Policy
-	}
+	dead, err := element.Fail(ctx, reason)
 	if err != nil || !dead && !w.source.Follow {
-		return false, p
+		return w.assumedFate(false)
 	}
-	if d, err := c.Describe(ctx, client.KindChan, w.claim.Name); err == nil {
-		p = d.RetryPolicy
-	}
-	return dead, p
+	return w.lookUpFate(ctx, c, dead)
 }
 
-// attemptText describes which attempt failed, and what happens to the element next.
-func attemptText(attempt int, dead bool, p client.RetryPolicy) string {
+// A fate is what happened to an element after a failed attempt.
+type fate struct {
+	dead   bool
+	policy client.RetryPolicy // zero if there is none, or if it is unknown
+
+	described bool // the cluster has described the channel
+	setAside  bool // the channel has dead letters that its dead-letter channel cannot accept
+}
+
+// assumedFate returns what the worker knows without asking the cluster.
+func (w *elementWorker) assumedFate(dead bool) fate {
+	if w.source.Policy == nil {
+		return fate{dead: dead}
+	}
+	return fate{dead: dead, policy: *w.source.Policy}
+}
+
+func (w *elementWorker) lookUpFate(ctx context.Context, c *client.Client, dead bool) fate {
+	d, err := c.Describe(ctx, client.KindChan, w.claim.Name)
+	if err != nil {
+		return w.assumedFate(dead)
+	}
+	return fate{dead: dead, policy: d.RetryPolicy, described: true, setAside: d.SetAside > 0}
+}
+
+// String returns the rest of a sentence that begins with "the element".
+func (f fate) String() string {
+	switch {
+	case !f.dead:
+		return "will be delivered again"
+	case !f.described || f.policy.DeadLetter == "":
+		return "is now a dead letter"
+	case f.setAside: // dead letters move in order, so this one is among them
+		return "is set aside, because " + humanize.Quote(f.policy.DeadLetter) + " is closed, is full or has a different codec"
+	}
+	return "was moved to " + humanize.Quote(f.policy.DeadLetter)
+}
+
+// attemptText describes which attempt failed.
+func attemptText(attempt int, p client.RetryPolicy) string {
 	s := "on attempt " + strconv.Itoa(attempt)
 	if p.MaxAttempts >= attempt {
 		s += " of " + strconv.Itoa(p.MaxAttempts)
 	}
-	switch {
-	case !dead:
-		return s + "; the element will be delivered again"
-	case p.DeadLetter == "":
-		return s + "; the element was moved to the dead-letter channel"
-	}
-	return s + "; the element was moved to " + humanize.Quote(p.DeadLetter)
-}
-
-// rest backs off after a failure. A signal interrupts the backoff.
-func (w *elementWorker) rest(ctx context.Context) error {
-	if w.backoff.Pause() == 0 {
-		return nil
-	}
-	if w.backoffLog.ShouldLog() {
-		w.warnf("%s: backing off for up to %s between elements until one succeeds; use --max-worker-backoff to change this", w.title(), humanize.Duration(w.backoff.Max))
-	}
-	defer w.backoff.Paused()
-	ctx, cancel := context.WithTimeout(ctx, w.backoff.Pause())
-	defer cancel()
-	if e := w.awaitSignal(ctx); e != nil {
-		return app.ExitCode(app.ExitSignal + int(e.Sig))
-	}
-	return nil
+	return s
 }

@@ -41,7 +41,7 @@ func (r *runner) refusal(err error, status string) *app.Failure {
 	if mismatchHint := r.claim.words.mismatchHint; mismatchHint != nil && errors.Is(err, client.ErrMismatch) {
 		hint = mismatchHint(err)
 	}
-	return r.failure(reason, hint, app.ExitCoordctl)
+	return &app.Failure{Action: r.title(), Reason: reason, Hint: hint, Code: app.ExitCoordctl, Err: err}
 }
 
 // waitFailure returns the failure for an expired -w.

@@ -56,5 +56,5 @@ func (r *runner) complete(ctx context.Context, hold taskHold) error {
 		return r.failure(succeeded+"does not count as done: "+lossReason(err), "", app.ExitLost)
 	}
 	reason, hint := app.Explain(err)
-	return r.failure(succeeded+"does not count as done: "+reason, hint, app.ExitCoordctl)
+	return &app.Failure{Action: r.title(), Reason: succeeded + "does not count as done: " + reason, Hint: hint, Code: app.ExitCoordctl, Err: err}
 }
