@@ -7,6 +7,7 @@
 //	make cluster-sim CLUSTERFLAGS='-workload shards'  search with one workload
 //	make cluster-sim CLUSTERFLAGS='-workload grow'    search with one procedure, or with all "procedures"
 //	make cluster-sim CLUSTERFLAGS='-workload fleet'   search with thousands of clients on nodes with one core
+//	make cluster-sim CLUSTERFLAGS='-workload jobs'    search with bad jobs, and with workers that break, die or stop
 //	make cluster-sim CLUSTERFLAGS='-with slow-disk'   search under one condition (see world/conditions.go)
 //	make cluster-sim CLUSTERFLAGS='-with crowded'     search while crowds fill the cluster
 //	make cluster-sim CLUSTERFLAGS='-cover sim.out'    report statement coverage, and write a profile

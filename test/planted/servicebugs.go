@@ -27,16 +27,13 @@ func workerBugs() []bug {
 			consumer, "		s.session.release(job.hold)\n", "		s.session.release(job.hold)\n		s.stop()\n",
 		}}},
 		{"worker-no-pause", "a worker that only fails takes jobs at full speed", tests + "TestBrokenWorkerMakesNoDeadLetters", []edit{{
-			backoff, "max(b.pause, MinFailurePause)", "0",
+			backoff, "b.restart(MinFailurePause)", "b.restart(0)",
 		}}},
-		{"worker-trusted", "a worker that has succeeded once makes only short pauses", tests + "TestWorkerThatBreaksLaterMakesNoDeadLetters", []edit{{
-			backoff, "limit *= 4", "limit *= 1",
-		}}},
-		{"worker-stalled", "the retries of bad jobs get the longest pause", tests + "TestRetriesOfBadJobsDoNotStallASoundWorker", []edit{{
-			backoff, "if attempt == 1 {", "if attempt >= 1 {",
+		{"worker-trusted", "the interval of a failing worker does not grow", tests + "TestWorkerThatBreaksLaterMakesNoDeadLetters", []edit{{
+			backoff, "b.restart(2 * b.interval)", "b.restart(MinFailurePause)",
 		}}},
 		{"worker-gap", "an empty channel is forgotten between two jobs of its worker", tests + "TestChannelStaysWhileItHasAWorker", []edit{{
-			consumer, "	priority := ch.cfg.priority\n", "	priority := ch.cfg.priority\n	s.acknowledge()\n",
+			consumer, "	ch := s.channel.Load()\n", "	ch := s.channel.Load()\n	s.acknowledge()\n",
 		}}},
 	}
 }

@@ -84,6 +84,17 @@
 // while 2,000 more clients connect. Those must not cause a leader change either. An overload, such as throttled CPUs,
 // may cost locks, but all clients must hold theirs again within settleLimit of its end.
 //
+// # Jobs
+//
+// A search also takes "jobs" in turn with the procedures (jobs.go). Workers with the production backoff serve queues with
+// the manual's retry policy. Every valid job must succeed within settleLimit, and none may become a dead letter:
+//
+//	burst              valid jobs wait behind 100 bad ones
+//	broken worker      one worker fails at once, and two healthy ones are always busy; with faults
+//	dependency outage  all workers fail for two minutes; with faults
+//	dead host          a host with eight idle workers loses its power, which may cost one attempt
+//	stop in failover   a worker shuts down while it has no leader, which must cost none
+//
 // # What is checked
 //
 //   - The five safety properties from Figure 3 of the Raft paper must hold. They are checked whenever

@@ -108,6 +108,9 @@ func (w *world) everybody() []string {
 	for _, h := range w.fleet.holders {
 		hosts = append(hosts, h.host)
 	}
+	for _, p := range w.workers {
+		hosts = append(hosts, p.host)
+	}
 	return hosts
 }
 

@@ -230,7 +230,7 @@ func (p *pipeline) process(ctx context.Context, d *client.Delivery[[]byte]) (err
 // bury accepts a dead letter only if a fault can explain it.
 func (p *pipeline) bury(_ context.Context, d *client.Delivery[[]byte]) error {
 	if reason := d.DeadLetter.Reason; p.w.crowd.strict.Load() || p.upgraded && strings.Contains(reason, client.ErrLimit.Error()) {
-		p.w.failf("valid jobs do not become dead letters", "Job %d has failed: %s", binary.BigEndian.Uint64(d.Value), reason)
+		p.w.failf(validJobsSurvive, "Job %d has failed: %s", binary.BigEndian.Uint64(d.Value), reason)
 	}
 	p.advance(d.Value, jobFinished)
 	return nil

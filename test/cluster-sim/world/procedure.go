@@ -17,7 +17,8 @@ import (
 const faultsPerCheckpoint = 6
 
 // A procedure is a sequence of instructions from the manual that changes a cluster node by node. It creates its own
-// cluster, and calls checkpoint after each instruction. The fleet (fleet.go) has its own steps and checks instead.
+// cluster, and calls checkpoint after each instruction. The fleet (fleet.go) and the job drills (jobs.go) have their own
+// checks instead.
 type procedure struct {
 	name       string
 	conditions []string // the seed chooses one
@@ -33,6 +34,7 @@ func procedures(e trial.Engine) []procedure {
 		{"replace", either, (*world).replaceNode},
 		{"upgrade", []string{"old-version"}, (*world).upgradeNodes},
 		{"grow", either, (*world).growFromOneNode},
+		{"jobs", []string{"none"}, (*world).serveJobs},
 		{fleetName, []string{"secure"}, (*world).serveFleet},
 	}
 	if e == trial.ExternalEtcd {
@@ -88,16 +90,7 @@ func (w *world) runProcedure() {
 func (w *world) checkpoint(format string, args ...any) {
 	w.notef("", "checkpoint: "+format, args...)
 	w.awaitMembers()
-	w.setCalm(false)
-	for i := range w.plan.steps {
-		if s := &w.plan.steps[i]; s.number/faultsPerCheckpoint == w.witness.checkpoints {
-			w.take(s)
-		}
-	}
-	w.witness.checkpoints++
-	w.endFaults(func(*activeFault) bool { return true })
-	w.setCalm(true)
-	w.awaitMembers()
+	w.injectFaults()
 	group := w.shuffled(w.workingMajority())
 	for _, leader := range group {
 		w.makeLeader(leader)
@@ -109,6 +102,20 @@ func (w *world) checkpoint(format string, args ...any) {
 			}
 		}
 	}
+}
+
+// injectFaults takes the steps of the next checkpoint, and lets the cluster recover.
+func (w *world) injectFaults() {
+	w.setCalm(false)
+	for i := range w.plan.steps {
+		if s := &w.plan.steps[i]; s.number/faultsPerCheckpoint == w.witness.checkpoints {
+			w.take(s)
+		}
+	}
+	w.witness.checkpoints++
+	w.endFaults(func(*activeFault) bool { return true })
+	w.setCalm(true)
+	w.awaitMembers()
 }
 
 // awaitMembers waits until the servers are the members, and a majority and all nodes that should run have started.

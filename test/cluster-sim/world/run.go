@@ -180,6 +180,9 @@ func (w *world) stop() {
 	for _, p := range w.service.all {
 		p.finish()
 	}
+	for _, p := range w.workers {
+		p.finish()
+	}
 	w.service.replicas = nil
 	for _, stop := range w.crowd.stop {
 		stop()

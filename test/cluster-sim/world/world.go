@@ -54,6 +54,7 @@ type world struct {
 	operator    operator
 	service     service
 	fleet       fleet
+	workers     []*workerProcess
 	probe       probe
 	active      []*activeFault // oldest first
 	frozen      bool           // faults do not end

@@ -1,0 +1,27 @@
+package main
+
+// jobBugs let failures elsewhere delay valid jobs, or use up their attempts.
+func jobBugs() []bug {
+	const drills, tests = clusterSimulation + " jobs", "client "
+	return []bug{
+		{"jobs-stalled", "a failing worker delays fresh jobs too", drills, []edit{{
+			"client/pacer.go", "max(r.minVersion, core.VersionOfJobs)", "core.VersionOfJobs + 100",
+		}}},
+		{"jobs-no-backoff", "a failing worker retries jobs at full speed", drills, []edit{{
+			"internal/retry/worker.go", "min(interval, b.Max), time.Now()", "min(interval, time.Millisecond), time.Now()",
+		}}},
+		{"jobs-dead-host", "a job loses an attempt to each idle worker of a dead host", drills, []edit{{
+			"internal/core/machine/retries.go", "m.version < core.VersionOfJobs || why != EndExpired", "m.version > 0 || why != EndExpired",
+		}}},
+		{"jobs-hasty-stop", "a worker that stops during a failover leaves its receive behind", drills, []edit{
+			{"client/close.go", "limit = withdrawTimeout", "limit = closeTimeout"},
+			{"client/work.go", "	ch.session.awaitWithdrawal(w.answering, &w.open)\n", ""},
+		}},
+		{"jobs-over-limit", "a job that runs into a quota loses an attempt", tests + "TestOnlyErrLimitSavesAnAttempt", []edit{{
+			"client/delivery.go", "OverLimit: isOverLimit(reason)", "OverLimit: false",
+		}}},
+		{"jobs-starved-retries", "the failures of fresh jobs postpone all retries", tests + "TestSteadyArrivalsDoNotStarveRetries", []edit{{
+			"internal/retry/worker.go", "case attempt > 1:", "case attempt > 0:",
+		}}},
+	}
+}
