@@ -12,8 +12,7 @@ import (
 // until the lease expires, and counts them as failed attempts. Both Work and Close therefore wait for a new leader if
 // necessary. The end of the lease also ends the wait for a receive.
 
-// withdrawTimeout limits that wait if the lease is long. With the default grace period, Work returns within the 30 s
-// that Kubernetes allows.
+// withdrawTimeout limits that wait if the lease is long. It covers a failover with an election timeout of a few seconds.
 const withdrawTimeout = 10 * time.Second
 
 // isReceiving reports whether the cluster might still have a receive or a job of this session. The caller must hold
