@@ -252,8 +252,8 @@ func (t *Table) DeadLetters(obj core.Object, n int) (letters []core.DeadLetter) 
 	return letters
 }
 
-// BufferedDeadLetters yields the dead letters in a channel's buffer, in delivery order. The table must
-// not be modified during iteration.
+// BufferedDeadLetters yields the dead letters in a channel's buffer. The table must not be modified during
+// iteration.
 func (t *Table) BufferedDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
 	return func(yield func(*core.DeadLetter) bool) {
 		c, _ := t.channels.Get(obj)

@@ -41,6 +41,9 @@
 //   - A channel also has a size limit of 64 MiB. From version 12, the leader raises it to a [Share] of
 //     what the nodes can store; see [Table.SizeLimit]. A sender blocks until its element fits. If the
 //     limit falls, the channel keeps its elements.
+//   - From version 12, work on many elements is split into steps; see steps.go. This applies to moving
+//     set-aside dead letters, and to returning them to the buffer. Deleting a channel with more than
+//     65,536 elements or 64 MiB frees its name immediately, and its space and quota in steps.
 //   - When a send completes, it has taken effect exactly once: the element has been either added to
 //     the buffer or delivered to a receiver.
 //   - If a receiver does not use acknowledgements, the element is removed from the channel

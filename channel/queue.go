@@ -22,6 +22,7 @@ type Queue struct {
 	Oldest      int64 // when the oldest job first became ready
 	OldestReady int64 // the same among the ready jobs; neither field considers dead letters
 	Finished    int64 // when a receiver last acknowledged an element, or received one without having to
+	Stalled     int64 // since when jobs have been ready without any being finished
 
 	LastFailure Failure
 }
@@ -29,18 +30,10 @@ type Queue struct {
 // Len returns the number of elements that count against the capacity.
 func (q *Queue) Len() int64 { return q.Ready + q.Running + q.Delayed + q.SetAside }
 
-// StalledSince returns the time since which jobs have been ready without any being finished.
-func (q *Queue) StalledSince() int64 {
-	if q.OldestReady == 0 {
-		return 0
-	}
-	return max(q.OldestReady, q.Finished)
-}
-
 // Queues yields the summary of each nonempty channel. The table must not be modified during iteration.
 func (t *Table) Queues() iter.Seq[Queue] {
 	return func(yield func(Queue) bool) {
-		for obj, c := range t.channels.All() {
+		for obj, c := range t.channels.Scan(Named(firstName)) {
 			if c.numElements() > 0 && !yield(t.Queue(obj)) {
 				return
 			}
@@ -64,7 +57,9 @@ func (t *Table) Queue(obj core.Object) Queue {
 			q.DeadLetters++
 		}
 	}
-	q.OldestReady = q.Oldest
+	if q.OldestReady = q.Oldest; q.OldestReady != 0 && t.tracksJobs { // earlier versions do not record Finished
+		q.Stalled = max(q.OldestReady, q.Finished)
+	}
 	for key, d := range t.deliveries.Scan(deliveryKey{channel: c.number}) {
 		if key.channel != c.number {
 			break

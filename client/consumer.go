@@ -72,7 +72,7 @@ func (s *consumer[T]) take() (*Delivery[T], error) {
 // takeDuringBackoff prefers a fresh job, and probes if the interval elapses without one.
 func (s *consumer[T]) takeDuringBackoff(ch *Chan[T]) (*Delivery[T], error) {
 	_, left := s.pace.state()
-	switch job, err := ch.recvFresh(s.taking, s.request(ch, ch.cfg.priority), left); {
+	switch job, err := ch.recvFresh(s.taking, s.request(ch, retry.FailingPriority), left); {
 	case err == nil:
 		return s.accept(job, true), nil
 	case !errors.Is(err, errNoFreshJob):

@@ -70,7 +70,7 @@ func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
 	}})
 	switch m, differs := errors.AsType[*MismatchError](err); {
 	case differs && m.Limit == deadLetterUnfit:
-		return fmt.Errorf("%s: %w: the dead-letter channel %s is closed, has capacity 0 or uses a different codec; delete it, or choose another",
+		return fmt.Errorf("%s: %w: the dead-letter channel %s is closed, has capacity 0 or uses a different codec; choose another, or delete it once it is empty",
 			op, ErrMismatch, p.DeadLetter)
 	case differs:
 		m.Kind, m.Resizable = KindChan, !m.Codec && m.Limit != 0

@@ -92,17 +92,22 @@ func Role(o *coordv1.FoundObject) string {
 	return ""
 }
 
+// Unacknowledged is the verb that Ending returns if a receiver gave up a channel's element. The history does not
+// record whether that counted as a failed attempt.
+const Unacknowledged = "failed or requeued"
+
 // Ending returns how a hold ended, and the reason if its holder did not end it.
 func Ending(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
 	if kind == coordv1.Kind_KIND_WAIT_GROUP {
 		return "cut short", "it left tasks unfinished"
 	}
+	released := "released"
+	if kind == coordv1.Kind_KIND_CHAN {
+		released = Unacknowledged
+	}
 	switch r {
 	case coordv1.EndReason_END_REASON_RELEASED:
-		if kind == coordv1.Kind_KIND_CHAN {
-			return "failed or requeued", ""
-		}
-		return "released", ""
+		return released, ""
 	case coordv1.EndReason_END_REASON_ACKNOWLEDGED:
 		return "acknowledged", ""
 	case coordv1.EndReason_END_REASON_COMPLETED:
@@ -114,7 +119,7 @@ func Ending(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
 	case coordv1.EndReason_END_REASON_REVOKED:
 		return "lost", "an operator revoked it"
 	case coordv1.EndReason_END_REASON_LEFT:
-		return "released", "its client closed the session"
+		return released, "its client closed the session"
 	case coordv1.EndReason_END_REASON_TRANSFERRED:
 		return "handed over", ""
 	case coordv1.EndReason_END_REASON_DELAY_OVER:

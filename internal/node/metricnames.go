@@ -87,14 +87,18 @@ func hideLabels(labels []*dto.LabelPair, visible nameFilter) []*dto.LabelPair {
 }
 
 // severityIn returns a function that ranks the series of a family. The highest is the closest to triggering an alert.
-// A client's usage and limit rank equally, so that the two series that remain belong to the same client.
+// A client's usage and limit rank equally, so that the two series that remain belong to the same client. So do a
+// queue's stalled time and its running jobs.
 func severityIn(families []*dto.MetricFamily) func(family string, m *dto.Metric) float64 {
 	const usedFamily, limitFamily = "coord_quota_used", "coord_quota_limit"
 	used, limit := gaugeValues(families, usedFamily), gaugeValues(families, limitFamily)
+	stalled := gaugeValues(families, "coord_queue_stalled_seconds")
 	return func(family string, m *dto.Metric) float64 {
 		switch family {
 		case usedFamily, limitFamily:
 			return used[seriesKey(m)] / max(limit[seriesKey(m)], 1)
+		case "coord_queue_running":
+			return stalled[seriesKey(m)]
 		case "coord_issuer_keys_timestamp_seconds":
 			return -m.GetGauge().GetValue()
 		}

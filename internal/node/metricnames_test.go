@@ -37,9 +37,12 @@ func TestHiddenSeriesAreTheMostSevere(t *testing.T) {
 		limit.WithLabelValues(q.client, q.resource).Set(q.limit)
 	}
 	depth, keys := gauge("coord_queue_depth", labelChannel), gauge("coord_issuer_keys_timestamp_seconds", labelIssuer)
+	stalled, running := gauge("coord_queue_stalled_seconds", labelChannel), gauge("coord_queue_running", labelChannel)
 	for name, value := range map[string]float64{"a": 3, "b": 7, "c": 2, hiddenName: 4, "open": 1} {
 		depth.WithLabelValues(name).Set(value)
 		keys.WithLabelValues(name).Set(value)
+		stalled.WithLabelValues(name).Set(value)
+		running.WithLabelValues(name).Set(7 - value)
 	}
 
 	h := newMetricsHandler(registry)
@@ -50,6 +53,10 @@ func TestHiddenSeriesAreTheMostSevere(t *testing.T) {
 		`coord_issuer_keys_timestamp_seconds{issuer="open"} 1`,
 		`coord_queue_depth{channel="(hidden)"} 7`,
 		`coord_queue_depth{channel="open"} 1`,
+		`coord_queue_running{channel="(hidden)"} 0`,
+		`coord_queue_running{channel="open"} 6`,
+		`coord_queue_stalled_seconds{channel="(hidden)"} 7`,
+		`coord_queue_stalled_seconds{channel="open"} 1`,
 		`coord_quota_limit{client="(hidden)",resource="holds"} 5`,
 		`coord_quota_limit{client="(hidden)",resource="maps"} 10`,
 		`coord_quota_limit{client="open",resource="maps"} 2`,

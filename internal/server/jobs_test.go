@@ -314,3 +314,12 @@ func TestOnlyOverLimitSparesAnAttempt(t *testing.T) {
 		s.want(`Nack delivery:"2" reason:"the cluster is low on memory"`, `result:NACK_RESULT_DEAD`)
 	})
 }
+
+// A leader of the previous release would deliver any job, so a follower must not forward the call.
+func TestFollowerRejectsFreshOnlyAtVersion11(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startMixedClusterAt(t, 11, "", "")
+		_, err := coordv1.NewChannelServiceClient(c.follower).Receive(t.Context(), &coordv1.ReceiveRequest{Name: "c", FreshOnly: true})
+		wantReason(t, err, coordv1.Reason_REASON_UNFIT) // the leader would report the missing lease
+	})
+}

@@ -16,9 +16,11 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/protocol"
 )
 
 const (
@@ -166,6 +168,11 @@ func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServer
 	}
 	if err := s.checkLeaderAccess(ctx, route{leader, useOf(req)}, info.FullMethod, rule); err != nil {
 		return nil, err
+	}
+	if r, ok := req.(*coordv1.ReceiveRequest); ok && r.GetFreshOnly() { // a leader of the previous release would ignore the field
+		if err := protocol.CheckVersion(protocol.CallName("receive from", r.GetName()), core.VersionOfJobs, s.cfg.Replica.State().Version); err != nil {
+			return nil, err
+		}
 	}
 	return s.forward.unary(ctx, leader, info.FullMethod, req)
 }

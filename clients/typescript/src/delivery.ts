@@ -21,6 +21,8 @@ export class Delivery<T> extends Hold {
   readonly token: bigint;
   /** @internal Whether the program has rejected the attempt, and the element is still in its queue. */
   failed = false;
+  /** @internal Whether the program has called `ack`. */
+  succeeded = false;
   /** @internal The LIMIT error that caused the failure. */
   limit: RefusedError | undefined;
 
@@ -41,6 +43,7 @@ export class Delivery<T> extends Hold {
    * redelivered. If it rejects with an OutcomeUnknownError, the element might be redelivered.
    */
   ack(): Promise<void> {
+    this.succeeded = true;
     return this.settle("channels:acknowledge", "delivery", {});
   }
 

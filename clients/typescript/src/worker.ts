@@ -176,7 +176,7 @@ export class Worker<T> {
       await runWithGrace(job, this.#stop, grace, callback);
       if (job.interrupted) throw job.signal.reason; // it may have returned before its work was done
       if (job.failed) this.#failed(job.attempt, job.limit);
-      else this.#pacer.succeeded();
+      else if (job.succeeded || !job.released) this.#pacer.succeeded(); // a rejected or requeued job says nothing about the worker
       if (!job.released && !job.failed) await job.ack().catch((error: unknown) => reportFailure(what, error));
     } catch (error) {
       if (this.#stop.aborted || this.calls.stopping) {

@@ -46,6 +46,20 @@ describe("a failing worker", { timeout: 120_000 }, () => {
     });
   }
 
+  test("keeps backing off after a rejected job", async (t) => {
+    prolongIntervals(t);
+    const [queue, stop, runs] = [connect(t).queue("rejects"), new AbortController(), []];
+    await queue.setRetryPolicy({ maxAttempts: 5, deadLetter: "rejects.dead" });
+    await queue.sendAll(["failed", "rejected", "valid"]);
+    await queue.work({ signal: stop.signal }, async (job) => {
+      runs.push(job.value);
+      if (job.value === "rejected") await job.nack("invalid", { permanent: true });
+      else if (job.value === "valid") stop.abort();
+      else assert.fail();
+    });
+    assert.deepEqual(runs, ["failed", "rejected", "valid"]);
+  });
+
   test("stops waiting for a fresh job after a success", async (t) => {
     prolongIntervals(t);
     const [queue, failed, proceed] = [connect(t).queue("recovers"), Promise.withResolvers(), Promise.withResolvers()];

@@ -91,8 +91,8 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 	if a.expectsOuter && errors.Is(classify(f), client.ErrWrongCluster) {
 		f = a.otherClusterFailure()
 	}
+	a.reportRejection(f) // first, because printing to a closed pipe ends the process
 	f.print(stderr, a.wantsJSON())
-	a.reportRejection(f)
 	return f.Code
 }
 

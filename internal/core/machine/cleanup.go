@@ -195,8 +195,5 @@ func (m *Machine) removeJob(c *RemoveJob) channel.JobState {
 	if state != 0 {
 		m.channelChanged(on, false)
 	}
-	if state == channel.SetAside { // the next dead letter might be small enough to move
-		m.markChanged(channel.Named(m.Traits(on).Policy.DeadLetter))
-	}
 	return state
 }

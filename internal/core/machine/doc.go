@@ -366,8 +366,9 @@
 // splitting frames if necessary. The tests in cost_test.go and cost_search_test.go measure the cost.
 //
 // An op normally reads only the waiters, holds and elements that it affects. Any other reads must be
-// included in its Weight. There are three exceptions:
+// included in its Weight. There are four exceptions:
 //
+//   - Work on a large channel's elements continues in later entries (channel/steps.go).
 //   - Deadlock searches have their own budget (rule G2).
 //   - An op may iterate over all arms of the first waiter in a queue. However, it performs table
 //     lookups for only a few of those arms.

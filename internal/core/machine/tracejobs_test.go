@@ -54,7 +54,7 @@ func (tr *trace) formatQueue(on core.Object) string {
 		nonzero(", %d delayed", q.Delayed) + nonzero(", %d aside", q.SetAside) + nonzero(", %d failed", q.Failed) +
 		nonzero(", %d dead letters", q.DeadLetters) + nonzero(", %d senders", q.Senders) + nonzero(", %d receivers", q.Receivers) +
 		nonzero(", %d backing off", q.BackingOff) + "\n" +
-		ago("oldest job became ready", q.Oldest) + ago("last job finished", q.Finished) + ago("stalled", q.StalledSince()) +
+		ago("oldest job became ready", q.Oldest) + ago("last job finished", q.Finished) + ago("stalled", q.Stalled) +
 		ago(fmt.Sprintf("%s failed with %q", tr.name(q.LastFailure.Session), q.LastFailure.Reason), q.LastFailure.Time)
 }
 

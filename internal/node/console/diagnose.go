@@ -1,8 +1,6 @@
 package console
 
 import (
-	"slices"
-
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
 )
@@ -25,11 +23,7 @@ func (v *view) diagnose(x *coordv1.ExplainObjectResponse, graph *coordv1.GetCont
 		return []finding{{Level: "info", Text: "This " + humanize.Kind(d.GetKind()) + " has no holders, waiters or stored state."}}
 	}
 	names := func(r []*coordv1.Ref) string { return objectText(r[0].GetKind(), r[0].GetName()) }
-	findings := humanize.Diagnose(x, humanize.Graphs{Contention: graph, Names: names})
-	if humanize.QueueProblems(x.GetQueue()) != "" { // the queue's own findings explain better why its calls are waiting
-		findings = slices.DeleteFunc(findings, func(f humanize.Finding) bool { return f.Holder == nil && f.WaitsFor == nil && f.Cycle == 0 })
-	}
-	return v.notices(findings)
+	return v.notices(humanize.Diagnose(x, humanize.Graphs{Contention: graph, Names: names}))
 }
 
 // notices converts the findings that need attention into notices for the page, and drops the others.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"html/template"
-	"math"
 	"strconv"
 	"strings"
 
@@ -179,7 +178,7 @@ func (v *view) newPartyRow(kind coordv1.Kind, p *coordv1.Party) partyRow {
 	add(kind == coordv1.Kind_KIND_CHAN && p.GetSide() == coordv1.Side_SIDE_RECEIVE, "to receive")
 	add(p.GetValue() != "", "value "+p.GetValue())
 	add(p.GetGroup() != "", "group "+p.GetGroup())
-	backingOff := p.GetSide() == coordv1.Side_SIDE_RECEIVE && p.GetPriority() == math.MinInt32
+	backingOff := humanize.IsBackingOff(p)
 	add(backingOff, "backing off")
 	add(p.GetPriority() != 0 && !backingOff, fmt.Sprint("priority ", p.GetPriority()))
 	add(p.GetPolling(), "polling")
@@ -214,10 +213,10 @@ func (v *view) newHolderRow(d *coordv1.Description, p *coordv1.Party) partyRow {
 }
 
 func (v *view) newHistoryRow(kind coordv1.Kind, h *coordv1.PastHold) historyRow {
-	how, reason := figure.Ending(kind, h.GetEndReason())
+	how, reason := humanize.Ending(kind, h.GetEndReason())
 	row := historyRow{
 		Client: link{Text: shorten(humanize.Client(h.GetSessionId(), h.GetWho(), ""))}, Note: shorten(h.GetNote()),
-		Held: humanize.Duration(h.GetHeld().AsDuration()), Ended: h.GetEnded().AsTime().Format("Jan 2, 15:04:05"), How: how, Bad: how == "lost" || how == figure.Unacknowledged,
+		Held: humanize.Duration(h.GetHeld().AsDuration()), Ended: h.GetEnded().AsTime().Format("Jan 2, 15:04:05"), How: how, Bad: how == "lost" || how == humanize.Unacknowledged,
 	}
 	if reason != "" {
 		row.How += ": " + reason

@@ -87,15 +87,18 @@ func (c *QueueCache) Metrics(read func() iter.Seq[channel.Queue]) *telemetry.Que
 }
 
 func queueMetrics(queues iter.Seq[channel.Queue], now time.Time) *telemetry.Queues {
+	since := func(unixMilli int64) time.Duration {
+		if unixMilli == 0 {
+			return 0
+		}
+		return max(0, now.Sub(time.UnixMilli(unixMilli))) // the clock of an earlier leader may have been ahead
+	}
 	out := &telemetry.Queues{}
 	var byDepth, byShare, byAge, byStall, byDeadLetters ranking[telemetry.Queue]
 	for c := range queues {
 		q := telemetry.Queue{Channel: c.Name, Depth: c.Len(), Running: c.Running, DeadLetters: c.DeadLetters + c.SetAside}
 		q.Utilization = max(float64(q.Depth)/float64(max(c.Capacity, 1)), float64(c.Size)/float64(max(c.SizeLimit, 1)))
-		if c.OldestReady != 0 {
-			q.OldestAge = max(0, now.Sub(time.UnixMilli(c.OldestReady))) // the clock of an earlier leader may have been ahead
-			q.Stalled = max(0, now.Sub(time.UnixMilli(c.StalledSince())))
-		}
+		q.OldestAge, q.Stalled = since(c.OldestReady), since(c.Stalled)
 		out.Depth += q.Depth
 		out.DeadLetters += q.DeadLetters
 		byDepth = byDepth.with(q, float64(q.Depth))

@@ -43,7 +43,7 @@ func TestQueueMetricsNameTheWorstChannels(t *testing.T) {
 	queues = append(queues,
 		channel.Queue{Name: "full", Capacity: 2, Ready: 2, OldestReady: 99_000}, // in the future
 		channel.Queue{Name: "large", Capacity: 100, Running: 1, Size: 1 << 30, SizeLimit: 2 << 30},
-		channel.Queue{Name: "old", Capacity: 100, Ready: 1, OldestReady: 1000, Finished: 31_000},
+		channel.Queue{Name: "old", Capacity: 100, Ready: 1, OldestReady: 1000, Stalled: 31_000},
 		channel.Queue{Name: "dead", Capacity: 100, Ready: 3, DeadLetters: 2, SetAside: 1})
 	const want = "{1008 3 [{0 10 0.1 0 0 0s 0s} {1 10 0.1 0 0 0s 0s} {2 10 0.1 0 0 0s 0s} {3 10 0.1 0 0 0s 0s} {4 10 0.1 0 0 0s 0s} " +
 		"{full 2 1 0 0 0s 0s} {large 1 0.5 0 1 0s 0s} {old 1 0.01 0 0 1m0s 30s} {dead 4 0.04 3 0 0s 0s}]}"

@@ -115,22 +115,9 @@ func timelineLanes(r *coordv1.GetObjectResponse, links Links) []*lane {
 
 func clampAge(d time.Duration) time.Duration { return min(max(d, 0), maxAge) }
 
-// Unacknowledged is the verb that Ending returns if a receiver gave up a channel's element. The history does not
-// record whether that counted as a failed attempt.
-const Unacknowledged = "failed or requeued"
-
-// Ending is like humanize.Ending, but does not let a failed attempt look like an ordinary release.
-func Ending(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
-	verb, reason = humanize.Ending(kind, r)
-	if kind == coordv1.Kind_KIND_CHAN && (r == coordv1.EndReason_END_REASON_RELEASED || r == coordv1.EndReason_END_REASON_LEFT) {
-		verb = Unacknowledged
-	}
-	return verb, reason
-}
-
 func pastBar(kind coordv1.Kind, h *coordv1.PastHold, now time.Time) *bar {
 	held, ended := clampAge(h.GetHeld().AsDuration()), clampAge(now.Sub(h.GetEnded().AsTime()))
-	verb, reason := Ending(kind, h.GetEndReason())
+	verb, reason := humanize.Ending(kind, h.GetEndReason())
 	b := &bar{Kind: pastHold, Title: "Held for " + duration(held) + ", " + verb + " " + ago(ended), from: ended + held, to: ended}
 	if reason != "" {
 		b.Title += " (" + reason + ")"
@@ -139,7 +126,7 @@ func pastBar(kind coordv1.Kind, h *coordv1.PastHold, now time.Time) *bar {
 	case coordv1.EndReason_END_REASON_EXPIRED, coordv1.EndReason_END_REASON_REPLACED, coordv1.EndReason_END_REASON_REVOKED:
 		b.Kind = lostHold
 	default:
-		if verb == Unacknowledged {
+		if verb == humanize.Unacknowledged {
 			b.Kind = failedHold
 		}
 	}
@@ -199,7 +186,7 @@ func summarize(bars []*bar) string {
 	for _, k := range []struct {
 		kind barKind
 		noun string
-	}{{presentHold, "current hold"}, {presentWait, "waiting call"}, {pastHold, "past hold"}, {failedHold, Unacknowledged + " job"}, {lostHold, "lost hold"}} {
+	}{{presentHold, "current hold"}, {presentWait, "waiting call"}, {pastHold, "past hold"}, {failedHold, humanize.Unacknowledged + " job"}, {lostHold, "lost hold"}} {
 		if n := count[k.kind]; n == 1 {
 			facts = append(facts, counted(n, k.noun)+" of "+duration(longest[k.kind]))
 		} else if n > 1 {
