@@ -212,9 +212,7 @@ groups:
       # Long jobs also finish rarely, but their number does not fall until one does. If it falls and no job has finished,
       # an attempt has failed. "for" is longer than the range, so a single restart of the workers does not fire the alert.
       - alert: CoorddQueueStalled
-        expr: |
-          max by (job, cluster, channel) (last_over_time(coord_queue_stalled_seconds[2m])) > 300
-          and on (job, cluster, channel) (min_over_time(coord_queue_running[5m]) == 0 or resets(coord_queue_running[5m]) > 0)
+        expr: max by (job, cluster, channel) (last_over_time(coord_queue_stalled_seconds[2m])) > 300 and on (job, cluster, channel) (min_over_time(coord_queue_running[5m]) == 0 or resets(coord_queue_running[5m]) > 0)
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -24,7 +24,7 @@ func TestQueues(t *testing.T) {
 	t.Chdir(dir)
 	outputs, err := runExamples(ctx, examples, "PATH="+dir+":"+os.Getenv("PATH"), "COORD_ENDPOINTS="+node.Client)
 	testenv.Must(t, err)
-	for i, want := range []string{"resized cat.png", "images.dead"} {
+	for i, want := range []string{"resized cat.png", "sent back to images"} {
 		if !strings.Contains(outputs[i], want) {
 			t.Errorf("%s\nprinted %q, want %q", examples[i].script, outputs[i], want)
 		}

@@ -11,7 +11,7 @@ func attemptBugs() []bug {
 			"internal/retry/worker.go", "min(interval, b.Max), time.Now()", "min(interval, time.Millisecond), time.Now()",
 		}}},
 		{"jobs-dead-host", "a job loses an attempt to each idle worker of a dead host", drills, []edit{{
-			"internal/core/machine/retries.go", "m.version < core.VersionOfJobs || why != EndExpired", "m.version > 0 || why != EndExpired",
+			"internal/core/machine/retries.go", "return m.version >= core.VersionOfJobs && lost", "return m.version < core.FirstVersion && lost",
 		}}},
 		{"jobs-hasty-stop", "a worker that stops during a failover leaves its receive behind", drills, []edit{
 			{"client/close.go", "limit = withdrawTimeout", "limit = closeTimeout"},

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/table"
@@ -129,6 +130,7 @@ func (m *Machine) remove(id core.ID, on core.Object) (core.Code, int64) {
 	}
 	m.idle.Delete(on)
 	m.updateTimer(on)
+	m.updateTimer(channel.Trash())
 	m.markChanged(on)
 	m.addChange(ChangeRemoved, id, core.Arm{On: on})
 	return core.Done, 0

@@ -154,6 +154,9 @@ func (m *model) summarize(ch *modelChan) machine.Queue {
 			}
 		}
 	}
+	if q.OldestReady != 0 && m.version >= core.VersionOfJobs {
+		q.Stalled = max(q.OldestReady, q.Finished)
+	}
 	q.Senders = int64(len(m.queueOfSide(ch.on, core.SideSend)))
 	for _, c := range m.queueOfSide(ch.on, core.SideRecv) {
 		q.Receivers++

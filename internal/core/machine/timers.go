@@ -92,12 +92,7 @@ func (m *Machine) dueIn(on core.Object) int64 {
 }
 
 // updateTimer must be called after an object has changed.
-func (m *Machine) updateTimer(on core.Object) {
-	m.timers.set(on, m.dueAt(on))
-	if on.Kind == core.Channel { // the change may have been its deletion
-		m.timers.set(channel.Trash(), m.dueAt(channel.Trash()))
-	}
-}
+func (m *Machine) updateTimer(on core.Object) { m.timers.set(on, m.dueAt(on)) }
 
 // fireTimers fires up to MaxTimersPerEntry timers that are due, and marks the affected waiters as runnable.
 func (m *Machine) fireTimers() {
