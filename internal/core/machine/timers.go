@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
 )
@@ -106,15 +107,27 @@ func (m *Machine) fireTimers() {
 			m.addChange(ChangeRemoved, core.ID{}, core.Arm{On: t.on})
 			m.updateTimer(t.on)
 		case core.Channel:
-			m.channels.EndDelay(t.on)
-			m.markRunnable(t.on, core.SideRecv)
-			m.updateTimer(t.on)
+			n += m.fireChannel(t.on)
 		case core.Semaphore, core.Map:
 			n += m.fireIdleTimer(t.on)
 		default:
 			m.fireLimiter(t.on)
 		}
 	}
+}
+
+// fireChannel handles a channel's timer, and returns how many further timers the work counts as.
+func (m *Machine) fireChannel(on core.Object) (extra int64) {
+	if m.channels.Resume(on) {
+		m.channelChanged(on, false)
+		return MaxTimersPerEntry
+	}
+	if work := m.channels.EndDelay(on); m.version >= core.VersionOfBacklogs {
+		extra = work - 1
+	}
+	m.markRunnable(on, core.SideRecv)
+	m.updateTimer(on)
+	return extra
 }
 
 // computeTimers returns the timers of all objects.
@@ -125,6 +138,7 @@ func (m *Machine) computeTimers() objectTimers {
 			timers.set(on, m.dueAt(on))
 		}
 	}
+	timers.set(channel.Trash(), m.dueAt(channel.Trash()))
 	for on, t := range m.idle.All() {
 		timers.set(on, t.at)
 	}

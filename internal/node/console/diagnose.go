@@ -28,7 +28,7 @@ func (v *view) diagnose(x *coordv1.ExplainObjectResponse, graph *coordv1.GetCont
 
 // notices converts the findings that need attention into notices for the page, and drops the others.
 func (v *view) notices(findings []humanize.Finding) (all []finding) {
-	levels, holders := map[humanize.Severity]string{humanize.Info: "info", humanize.Warning: "warning", humanize.Danger: "danger"}, 0
+	holders := 0
 	for _, f := range findings {
 		var more link
 		switch next := f.WaitsFor; {
@@ -41,7 +41,19 @@ func (v *view) notices(findings []humanize.Finding) (all []finding) {
 		case f.Holder != nil:
 			more, holders = v.clientLink(f.Holder.GetSessionId(), f.Holder.GetWho()), holders+1
 		}
-		all = append(all, finding{levels[f.Severity], f.Text, more})
+		all = append(all, finding{levelOf(f.Severity), f.Text, more})
 	}
 	return all
+}
+
+// levelOf returns the CSS class of a notice.
+func levelOf(s humanize.Severity) string {
+	switch s {
+	case humanize.Danger:
+		return "danger"
+	case humanize.Warning:
+		return "warning"
+	default:
+		return "info"
+	}
 }

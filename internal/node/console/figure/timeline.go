@@ -28,6 +28,7 @@ type barKind string
 const (
 	pastHold    barKind = "past"
 	lostHold    barKind = "lost"
+	failedHold  barKind = "failed"
 	presentHold barKind = "held"
 	presentWait barKind = "wait"
 )
@@ -125,6 +126,9 @@ func pastBar(kind coordv1.Kind, h *coordv1.PastHold, now time.Time) *bar {
 	case coordv1.EndReason_END_REASON_EXPIRED, coordv1.EndReason_END_REASON_REPLACED, coordv1.EndReason_END_REASON_REVOKED:
 		b.Kind = lostHold
 	default:
+		if verb == humanize.Unacknowledged {
+			b.Kind = failedHold
+		}
 	}
 	return b
 }
@@ -145,7 +149,7 @@ func limitLanes(lanes []*lane) []*lane {
 		lanes = append(lanes[:own], others)
 	}
 	slices.SortFunc(lanes[:own], func(a, b *lane) int { return cmp.Compare(a.Client, b.Client) })
-	order := []barKind{pastHold, presentHold, lostHold, presentWait}
+	order := []barKind{pastHold, presentHold, failedHold, lostHold, presentWait}
 	for _, l := range lanes {
 		slices.SortStableFunc(l.Bars, func(a, b *bar) int {
 			return cmp.Or(slices.Index(order, a.Kind)-slices.Index(order, b.Kind), cmp.Compare(b.from, a.from))
@@ -182,7 +186,7 @@ func summarize(bars []*bar) string {
 	for _, k := range []struct {
 		kind barKind
 		noun string
-	}{{presentHold, "current hold"}, {presentWait, "waiting call"}, {pastHold, "past hold"}, {lostHold, "lost hold"}} {
+	}{{presentHold, "current hold"}, {presentWait, "waiting call"}, {pastHold, "past hold"}, {failedHold, humanize.Unacknowledged + " job"}, {lostHold, "lost hold"}} {
 		if n := count[k.kind]; n == 1 {
 			facts = append(facts, counted(n, k.noun)+" of "+duration(longest[k.kind]))
 		} else if n > 1 {
