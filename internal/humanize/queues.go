@@ -77,7 +77,7 @@ func workerJustFailed(q *coordv1.QueueStatus) bool {
 func failingFinding(q *coordv1.QueueStatus) QueueFinding {
 	f := QueueFinding{
 		Failing, Warning, "Attempts are failing.",
-		"Fix the cause of the failures; retries continue automatically. Remove a job only if it can never succeed.",
+		"Fix the cause of the failures, and the workers retry the jobs. Remove a job only if it can never succeed.",
 	}
 	if n := q.GetFailed(); n > 0 {
 		f.Text = fmt.Sprintf("Attempts are failing: %s being retried.", jobsAre(n))
@@ -87,6 +87,9 @@ func failingFinding(q *coordv1.QueueStatus) QueueFinding {
 	} else if last := q.GetLastFailure(); last != nil && finishedWithin(q, last.GetAgo().AsDuration()) {
 		f.Severity, f.Text = Info, f.Text+" Other jobs have succeeded since the latest failure."
 	}
+	if q.GetReady()+q.GetRunning()+q.GetWaitingReceivers() == 0 && !workerJustFailed(q) && !finishedWithin(q, betweenJobs) {
+		f.Text += " No worker is waiting for the next attempt."
+	}
 	return f
 }
 
@@ -95,7 +98,7 @@ func busyFinding(q *coordv1.QueueStatus, ready int64) QueueFinding {
 	f := QueueFinding{
 		WorkersBusy, Info,
 		fmt.Sprintf("All workers are busy: %s running, the longest for %s, and %s waiting.", jobsAre(q.GetRunning()), Duration(longest), jobsAre(ready)),
-		"Add workers, or raise their concurrency. If a job hangs, restart its worker, and the job is delivered again.",
+		"Add workers, or raise their concurrency. If a job hangs, interrupt it so that the attempt fails, or remove it and restart its worker.",
 	}
 	if longest > SlowJob && !finishedWithin(q, SlowJob) {
 		f.Severity = Warning

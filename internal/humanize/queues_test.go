@@ -2,6 +2,7 @@ package humanize
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -100,5 +101,14 @@ func TestDiagnoseDoesNotCompareJobsWithPastHolds(t *testing.T) {
 	}
 	if all := Diagnose(x, Graphs{}); len(all) != 1 || all[0].Severity != Detail {
 		t.Errorf("got %v, want only that the holder is alive", all)
+	}
+}
+
+func TestRetriesWithoutWorkers(t *testing.T) {
+	for receivers, want := range []bool{true, false} {
+		findings := DiagnoseQueue(&coordv1.QueueStatus{Delayed: 1, Failed: 1, WaitingReceivers: int64(receivers)})
+		if text := findings[0].Text; strings.Contains(text, "No worker") != want {
+			t.Errorf("with %d receivers, the diagnosis is %q", receivers, text)
+		}
 	}
 }

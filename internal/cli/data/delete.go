@@ -64,6 +64,8 @@ one kind of object or all kinds.
 	})
 }
 
+const channelInUse = "it has running jobs or waiting clients"
+
 // A deleter deletes one object.
 type deleter struct {
 	*app.App
@@ -117,7 +119,7 @@ func (d *deleter) countElements(ctx context.Context, c *client.Client) (int64, e
 	case err != nil:
 		return 0, d.failure(err)
 	case desc.Unacked > 0 || desc.Waiting > 0: // a Delete without confirmation could succeed between two jobs
-		return 0, &app.Failure{Action: d.action, Reason: "it has running jobs or waiting clients", Hint: d.inUseHint(), Code: app.ExitHeld}
+		return 0, &app.Failure{Action: d.action, Reason: channelInUse, Hint: d.inUseHint(), Code: app.ExitHeld}
 	}
 	return desc.Held, nil
 }
@@ -127,6 +129,9 @@ func (d *deleter) failure(err error) error {
 	err = app.SessionError(d.action, err)
 	if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitHeld {
 		f.Hint = d.inUseHint()
+		if client.Kind(d.kind.Kind) == client.KindChan {
+			f.Reason = channelInUse
+		}
 	}
 	return err
 }

@@ -148,6 +148,7 @@ func (a channelAdvisor) addDeadLetterCommands(q *coordv1.QueueStatus) {
 	}
 	if q.GetSetAside() > 0 {
 		a.suggest("To list the dead letters that are set aside", "job ls --state set-aside", name, "")
+		a.suggest("To see why the dead-letter channel cannot accept them", "describe channel", a.d.GetRetryPolicy().GetDeadLetter(), "")
 	}
 	switch {
 	case q.GetDeadLetters()+q.GetSetAside() == 0:
