@@ -211,11 +211,17 @@ func (u *channelUser) closeAndAdvance(ctx context.Context) {
 func finishChannels(ctx context.Context, w *Worker, series []channelSeries) error {
 	for _, s := range series {
 		u := newChannelUser(w, s)
-		if err := u.drain(ctx); err != nil {
-			return err
-		}
-		if o := u.close(ctx); !o.Found {
-			return fmt.Errorf("close the last channel %s: %s%s", o.Object, o.Value, o.Error)
+		for ; ; u.next() { // drain can stop at a closed channel if its receive times out
+			if err := u.drain(ctx); err != nil {
+				return err
+			}
+			o := u.close(ctx)
+			if o.Found {
+				break
+			}
+			if o.Value != closedResult {
+				return fmt.Errorf("close the last channel %s: %s%s", o.Object, o.Value, o.Error)
+			}
 		}
 		if err := u.drain(ctx); err != nil { // the channel must report that it is closed
 			return err

@@ -103,6 +103,19 @@ func TestLateWrite(t *testing.T) {
 	}
 }
 
+// On a slow machine, a receive can time out before it learns that its channel is closed.
+func TestFinalReadContinuesPastAClosedChannel(t *testing.T) {
+	r, series := newTestRun(t, 1), channelSeries{name: "channel/ack", capacity: 8, ack: true}
+	worker := r.newWorker(r.cluster.Dial(client.WithTTL(time.Hour)), channelWorkload(), 0)
+	u := newChannelUser(worker, series)
+	u.closeAndAdvance(t.Context())
+	worker.Pace = 0 // every receive times out
+	testenv.Must(t, finishChannels(t.Context(), worker, []channelSeries{series}))
+	if u.close(t.Context()).Value != closedResult {
+		t.Errorf("the final read did not reach %s", u.object())
+	}
+}
+
 // The final read must find the elements of a worker that could not close some channels.
 func TestFailedCloseHidesNoElement(t *testing.T) {
 	r, w, series := newTestRun(t, 1), channelWorkload(), channelSeries{name: "channel/small", capacity: 3}
