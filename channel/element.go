@@ -146,8 +146,8 @@ func decodePosition(d *wire.Decoder) position {
 	return position{channel, r, d.Uint(math.MaxUint64)}
 }
 
-// These markers are encoded in place of an element's attempt count to signal that optional fields come first.
-// The real count follows them.
+// An encoded element begins with its attempt count, or with one of these markers if optional fields precede the
+// count.
 const (
 	idFollows     = -2
 	originFollows = -1 // the owner and the timestamp

@@ -30,8 +30,8 @@ const skipsPerElement = 64
 // delayed elements. It stops once it has freed maxBytes bytes, counting each element as its length
 // plus Overhead and any dead-letter metadata.
 //
-// Each call skips the same elements again. From core.VersionOfBacklogs, it therefore deletes more than maxBytes in
-// proportion, so that the total time of a purge is linear.
+// Each call has to skip the same elements again. From core.VersionOfBacklogs, a call that skips many also deletes
+// more than maxBytes, so that the total time of a purge stays linear.
 func (t *Table) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
 	return t.PurgeExcept(obj, last, nil, onlyDelayed, maxBytes)
 }

@@ -149,13 +149,13 @@ func (q *jobQueue) drillStopInFailover() {
 	q.sendValid(w.choices.IntN(2))
 	q.awaitWaiters(2 - q.sent)
 	w.notef(p.host, "gets SIGTERM while the leader fails")
-	mend := w.cut(between(p.host, w.hosts))
+	reconnect := w.cut(between(p.host, w.hosts))
 	if leader := w.leader(); leader != nil {
 		w.killNode(leader, true, w.choices)
 	}
 	p.terminate()
 	w.pass(3*time.Second, 0)
-	mend()
+	reconnect()
 	q.stopWorkers()
 	w.awaitMembers()
 	q.sendValid(1)
