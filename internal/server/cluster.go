@@ -313,12 +313,13 @@ func (c *cluster) transferTo(ctx context.Context, action, to string) (leader str
 	limited, cancel := context.WithTimeout(ctx, transferLimit+c.cfg.SetupAllowance())
 	defer cancel()
 	failpoint.Here(failpoint.TransferUnasked)
-	switch err := c.cfg.Log.Engine().Transfer(limited, to); {
+	err = c.cfg.Log.Engine().Transfer(limited, to)
+	switch {
 	case errors.Is(err, raftstore.ErrBehind) && to == "":
 		return "", apierror.Unfit(action, "no other voter is reachable and up to date, so the leader is unchanged", "see coordctl member ls")
 	case errors.Is(err, raftstore.ErrBehind):
 		return "", apierror.Unfit(action, "the member is unreachable or lagging, so the leader is unchanged", "see coordctl member ls")
-	case err != nil:
+	case err != nil && !errors.Is(err, raftstore.ErrUnknown): // otherwise a slow target may still take over
 		return "", c.changeFailed(ctx, action, err)
 	}
 	failpoint.Here(failpoint.TransferDone)
@@ -334,6 +335,9 @@ func (c *cluster) transferTo(ctx context.Context, action, to string) (leader str
 		case <-c.stopping:
 			return "", apierror.Stopping()
 		case <-election.Done():
+			if err != nil {
+				return "", c.changeFailed(ctx, action, err)
+			}
 			return "", apierror.NoLeader(action, "")
 		}
 	}

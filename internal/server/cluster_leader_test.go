@@ -44,3 +44,26 @@ func TestAwaitLeader(t *testing.T) {
 		wantReason(t, err, coordv1.Reason_REASON_WRONG_CLUSTER)
 	})
 }
+
+// A target with a stalled disk takes over after the engine has stopped waiting for it. The result is unknown only
+// if there is still no new leader when the election times out.
+func TestTransferToMemberWithStalledDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		transfer := func(stall time.Duration) error {
+			leader := c.leader()
+			next := c.nodes[(leader+1)%3]
+			next.stall <- stall
+			r, err := coordv1.NewClusterServiceClient(c.conns[leader]).TransferLeader(t.Context(), &coordv1.TransferLeaderRequest{NodeId: next.id})
+			if err == nil && r.GetLeaderId() != next.id {
+				t.Errorf("the new leader is %s, want %s", r.GetLeaderId(), next.id)
+			}
+			return err
+		}
+		if err := transfer(time.Second); err != nil {
+			t.Errorf("after a stall of 1 s: %v", err)
+		}
+		wantReason(t, transfer(time.Minute), coordv1.Reason_REASON_UNKNOWN_OUTCOME)
+		time.Sleep(time.Minute)
+	})
+}

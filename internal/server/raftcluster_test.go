@@ -46,6 +46,22 @@ type clusterNode struct {
 	served  chan error // results of Serve for both listeners
 	stopped bool
 	crashed bool
+	stall   chan time.Duration // delays the node's next write of a term or a vote
+}
+
+// A stallingStore is a stable store whose writes can be delayed.
+type stallingStore struct {
+	*hrafttest.Stores
+	stall <-chan time.Duration
+}
+
+func (s stallingStore) SetUint64(key []byte, value uint64) error {
+	select {
+	case d := <-s.stall:
+		time.Sleep(d)
+	default:
+	}
+	return s.Stores.SetUint64(key, value)
 }
 
 func startCluster(t *testing.T) *raftCluster {
@@ -75,7 +91,7 @@ func (c *raftCluster) start() {
 
 func (c *raftCluster) startNode(id string, disk *hrafttest.Disk) *clusterNode {
 	c.t.Helper()
-	n := &clusterNode{id: id, disk: disk, replica: replica.New(), served: make(chan error, 2)}
+	n := &clusterNode{id: id, disk: disk, replica: replica.New(), served: make(chan error, 2), stall: make(chan time.Duration, 1)}
 	stream, err := c.network.Stream(id + ":7601")
 	if err != nil {
 		c.t.Fatal(err)
@@ -83,7 +99,7 @@ func (c *raftCluster) startNode(id string, disk *hrafttest.Disk) *clusterNode {
 	stores := disk.Open()
 	n.engine, err = hraft.Open(hraft.Config{
 		LocalID: id, Machine: c.machine(n.replica), Stream: stream,
-		LogStore: stores, StableStore: stores, SnapshotStore: stores,
+		LogStore: stores, StableStore: stallingStore{stores, n.stall}, SnapshotStore: stores,
 		Bootstrap: c.bootstrap,
 	})
 	if err != nil {

@@ -139,7 +139,7 @@ func (e *Engine) transferEtcd(ctx context.Context, id string) error {
 		return fmt.Errorf("to %q: %w", id, raftstore.ErrNoVoter)
 	}
 	if err := e.cfg.Embedded.Transfer(ctx, id); err != nil {
-		return err
+		return fmt.Errorf("%w: %w", raftstore.ErrUnknown, err) // the target may still take over
 	}
 	err := e.runOnLeader(ctx, func(ctx context.Context, l *leader) error { return l.transfer(ctx, id) })
 	if errors.Is(err, errDeposed) || errors.Is(err, raftstore.ErrNotLeader) {
