@@ -48,6 +48,18 @@ def test_a_burst_of_failures_does_not_delay_a_fresh_job(client, name, long_inter
     assert sorted(runs[:20]) == list(range(20)) and runs[20] == "valid"
 
 
+def test_a_burst_may_last_long_after_the_interval(client, name, monkeypatch):
+    def ended_long_ago(_):
+        deadline = Deadline(0)
+        deadline._end -= 3600
+        return deadline
+
+    monkeypatch.setattr(backoff, "Deadline", ended_long_ago)
+    jobs, stop = client.queue(name), threading.Event()
+    jobs.send_all(["bad", "valid"])
+    Job(jobs.work, lambda job: stop.set() if job.value == "valid" else 1 / 0, stop=stop).result()
+
+
 def test_a_success_ends_the_wait_for_a_fresh_job(client, operator, name, long_interval):
     def handle(job):
         if job.value == "slow":
