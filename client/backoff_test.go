@@ -16,7 +16,7 @@ import (
 	"coordd.dev/coordtest"
 )
 
-// These tests check the four requirements of the worker backoff, and log their figures:
+// These tests check the requirements of the worker backoff, and log their figures:
 //
 //	go test -v ./client -run TestBackoff
 //
@@ -137,6 +137,23 @@ func TestBackoffInABurstOfBadJobs(t *testing.T) {
 	}
 }
 
+// A healthy worker soon finishes the retries of bad jobs, because they take up space and delay the retries of valid jobs.
+func TestBackoffOfAHealthyWorker(t *testing.T) {
+	for _, bad := range []int{1, 5, 10} {
+		runScenario(t, fmt.Sprint("bad=", bad), attemptsOf(5), func(t *testing.T, s *scenario) {
+			for range bad {
+				s.send(2, true)
+				s.send(1, false)
+			}
+			s.work(1, func(valid bool) (time.Duration, bool) { return 10 * time.Millisecond, valid })
+			took := s.await(100*time.Millisecond, func() bool { return s.jobs.Len() == 0 })
+			if t.Logf("the queue is empty after %v", took); took > 25*time.Second {
+				t.Error("the delays of the policy take only 15 s")
+			}
+		})
+	}
+}
+
 // A broken worker beside healthy ones turns almost no valid job into a dead letter. With only two attempts, it can
 // use up one job per interval.
 func TestBackoffOfABrokenWorker(t *testing.T) {
@@ -187,6 +204,28 @@ func TestBackoffInAnOutage(t *testing.T) {
 			t.Error("want no dead letters, and full speed within one interval")
 		}
 	})
+}
+
+// The first worker to notice an outage fails the whole backlog. The others then see only retries, as if the jobs were bad.
+func TestBackoffInAnOutageThatOneWorkerNoticesFirst(t *testing.T) {
+	for _, backlog := range []int{1000, 400} {
+		runScenario(t, fmt.Sprint("backlog=", backlog), attemptsOf(5), func(t *testing.T, s *scenario) {
+			s.send(backlog, true)
+			start := time.Now()
+			for i := range 10 {
+				s.work(1, func(bool) (time.Duration, bool) {
+					if age := time.Since(start); age > time.Minute && age < 11*time.Minute {
+						return 0, false
+					}
+					return time.Duration(20+i) * time.Second, true
+				})
+			}
+			time.Sleep(11 * time.Minute)
+			if t.Logf("%d dead letters; %d failed attempts", s.dead.Len(), s.failed.Load()); s.dead.Len() > 0 {
+				t.Error("want no dead letters")
+			}
+		})
+	}
 }
 
 // On a quiet queue, the few retries that the backoff allows are enough to use up a job's attempts. The outage can

@@ -33,8 +33,9 @@ const (
 // After a failure, Work backs off until a job succeeds. It lets other waiting receivers go first, and
 // retries only one failed job per interval. This keeps a broken worker from exhausting the attempts of
 // valid jobs. The interval starts at 100 ms and doubles up to a maximum ([WithMaxWorkerBackoff], 10 s by
-// default). Jobs that have not failed yet are not delayed, unless the policy allows only one attempt.
-// A rejected job neither starts nor ends the backoff.
+// default). It grows more slowly while only a few jobs have failed since a success. Jobs that have not
+// failed yet are not delayed, unless the policy allows only one attempt. A rejected job neither starts nor
+// ends the backoff.
 //
 // When ctx is done, Work shuts down gracefully. It stops receiving and gives running jobs a grace
 // period to finish ([WithGrace], 20 s by default). It then cancels their contexts and waits for them

@@ -15,6 +15,16 @@ const (
 	MaxFailurePause = 10 * time.Second
 )
 
+// If a worker succeeds and then fails only a few jobs, those are probably bad, and their retries should finish soon.
+// A success therefore earns trust, and the interval of a trusted worker grows slowly. Only first and second attempts
+// cost trust, so that the cost reflects the number of jobs. Second attempts must count, because in an outage, another
+// worker may have failed all fresh jobs.
+const (
+	fullTrust         = 24
+	firstAttemptCost  = 8
+	secondAttemptCost = 1
+)
+
 // ErrNotWithdrawn is the error in the client's warning that it has stopped without the cluster's confirmation.
 // coordctl prints that warning.
 var ErrNotWithdrawn = errors.New("the cluster has not confirmed that this receiver has stopped")
@@ -39,6 +49,7 @@ type WorkerBackoff struct {
 
 	interval time.Duration // 0 unless the worker is backing off
 	start    time.Time     // of the current interval
+	trust    int           // while positive, the interval grows by 5% instead of doubling
 }
 
 // Active reports whether the worker is backing off.
@@ -48,10 +59,16 @@ func (b *WorkerBackoff) Active() bool { return b.interval > 0 }
 func (b *WorkerBackoff) Left() time.Duration { return max(0, b.interval-time.Since(b.start)) }
 
 // Succeeded ends the backoff.
-func (b *WorkerBackoff) Succeeded() { b.interval = 0 }
+func (b *WorkerBackoff) Succeeded() { b.interval, b.trust = 0, fullTrust }
 
 // Failed records that a job failed on the given attempt. Attempts are numbered from 1.
 func (b *WorkerBackoff) Failed(attempt int) {
+	switch attempt {
+	case 1:
+		b.trust -= firstAttemptCost
+	case 2:
+		b.trust -= secondAttemptCost
+	}
 	switch {
 	case !b.Active():
 		b.restart(MinFailurePause)
@@ -62,12 +79,16 @@ func (b *WorkerBackoff) Failed(attempt int) {
 
 // Admit reports whether the worker may run a job from a receive that was not limited to fresh jobs. If not, the
 // worker must requeue it. Such a job can arrive during the interval, because its receive might have been sent
-// earlier. Once the interval has elapsed, the job counts as the probe, and the interval doubles.
+// earlier. Once the interval has elapsed, the job counts as the probe, and the interval grows.
 func (b *WorkerBackoff) Admit(attempt int) bool {
 	if b.Left() > 0 {
 		return attempt == 1
 	}
-	if b.Active() {
+	switch {
+	case !b.Active():
+	case b.trust > 0:
+		b.restart(b.interval + b.interval/20)
+	default:
 		b.restart(2 * b.interval)
 	}
 	return true

@@ -10,6 +10,12 @@ func attemptBugs() []bug {
 		{"jobs-no-backoff", "a failing worker retries jobs at full speed", drills, []edit{{
 			"internal/retry/worker.go", "min(interval, b.Max), time.Now()", "min(interval, time.Millisecond), time.Now()",
 		}}},
+		{"jobs-no-trust", "a healthy worker takes minutes to retry a few bad jobs", tests + "TestBackoffOfAHealthyWorker", []edit{{
+			"internal/retry/worker.go", "b.trust > 0", "false",
+		}}},
+		{"jobs-blind-trust", "a worker that sees only retries uses them up in an outage", tests + "TestBackoffInAnOutageThatOneWorkerNoticesFirst", []edit{{
+			"internal/retry/worker.go", "secondAttemptCost = 1", "secondAttemptCost = 0",
+		}}},
 		{"jobs-dead-host", "a job loses an attempt to each idle worker of a dead host", drills, []edit{{
 			"internal/core/machine/retries.go", "return m.version >= core.VersionOfJobs && lost", "return m.version < core.FirstVersion && lost",
 		}}},

@@ -33,6 +33,18 @@ def test_the_interval_doubles_with_each_probe_and_restarts_after_a_retry():
     assert state.end is not end and state.interval == 0.3
 
 
+@pytest.mark.parametrize("attempts, interval", [
+    ([1, 1], 0.105), ([1, 1, 1], 0.2), ([2] * 23, 0.105), ([2] * 24, 0.2), ([3] * 100, 0.105),
+])
+def test_the_interval_grows_slowly_after_a_success_until_many_jobs_fail(attempts, interval):
+    state = backoff.Backoff(10)
+    state.succeeded()
+    for attempt in attempts:
+        state.failed(attempt, False)
+    state.end = Deadline(0)
+    assert state.admit(2, False) and state.interval == pytest.approx(interval)
+
+
 @pytest.mark.parametrize("concurrency", [1, 4])
 def test_a_burst_of_failures_does_not_delay_a_fresh_job(client, name, long_interval, concurrency):
     def handle(job):

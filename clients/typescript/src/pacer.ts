@@ -3,6 +3,10 @@ import { monotonic } from "./clock.js";
 
 export const FIRST_INTERVAL = 100;
 
+/** A success earns trust, and failures cost it, by attempt. A trusted worker's jobs are probably at fault. */
+const FULL_TRUST = 24;
+const COSTS: Partial<Record<number, number>> = { 1: 8, 2: 1 };
+
 /** Lets a worker retry one job per interval, from a failure until its next success (rule K32). */
 export class Pacer {
   /** In ms, and 0 unless the worker is backing off. */
@@ -12,6 +16,8 @@ export class Pacer {
   /** Whether the latest failure was caused by the session limit. */
   lacksSessions = false;
   #end = 0;
+  /** While positive, the interval grows by 5% instead of doubling. */
+  #trust = 0;
 
   /** A `maxInterval` of 0 disables the backoff. */
   constructor(private readonly maxInterval: number) {}
@@ -22,6 +28,7 @@ export class Pacer {
   }
 
   succeeded(): void {
+    this.#trust = FULL_TRUST;
     if (this.interval === 0) return;
     this.interval = this.#end = 0;
     this.recovered.abort();
@@ -31,13 +38,14 @@ export class Pacer {
   /** If fresh jobs restarted the interval, steady arrivals would starve the retries. */
   failed(attempt: number, lacksSessions: boolean): void {
     this.lacksSessions = lacksSessions;
+    this.#trust -= COSTS[attempt] ?? 0;
     if (attempt > 1 || this.interval === 0) this.#restart(this.interval || FIRST_INTERVAL);
   }
 
   /** Reports whether a job may run. `freshOnly` describes its receive, and an old node might have ignored it. */
   admit(attempt: number, freshOnly: boolean): boolean {
     if (this.remaining > 0) return attempt === 1;
-    if (this.interval > 0 && (attempt > 1 || !freshOnly)) this.#restart(2 * this.interval);
+    if (this.interval > 0 && (attempt > 1 || !freshOnly)) this.#restart((this.#trust > 0 ? 1.05 : 2) * this.interval);
     return true;
   }
 

@@ -32,6 +32,17 @@ test("the interval doubles with each probe, up to the maximum", async () => {
   }
 });
 
+test("the interval grows slowly after a success, until many jobs fail", async () => {
+  for (const [attempt, failures, interval] of [[1, 2, 105], [1, 3, 200], [2, 23, 105], [2, 24, 200], [3, 100, 105]]) {
+    const pacer = new Pacer(10_000);
+    pacer.succeeded();
+    for (let i = 0; i < failures; i++) pacer.failed(attempt, false);
+    await until(() => pacer.remaining === 0);
+    assert(pacer.admit(2, false));
+    assert.equal(pacer.interval, interval);
+  }
+});
+
 describe("a failing worker", { timeout: 120_000 }, () => {
   for (const concurrency of [1, 4]) {
     test(`with ${concurrency} slots runs a fresh job behind a burst of failures`, async (t) => {

@@ -4,6 +4,9 @@ from .waiting import Deadline, Flag
 
 FIRST_INTERVAL = 0.1  # seconds
 
+# A success earns trust, and failures cost it, by attempt. A trusted worker's jobs are probably at fault.
+_FULL_TRUST, _COSTS = 24, {1: 8, 2: 1}
+
 
 class Backoff:
     """Admits one retry per interval, from a failure until the next success.
@@ -18,16 +21,19 @@ class Backoff:
         self.end = Deadline(0)  # of the current interval
         self.recovered = Flag()  # set and replaced by the next success
         self.lacks_sessions = False  # the latest failure was caused by the session limit
+        self._trust = 0  # while positive, the interval grows by 5% instead of doubling
 
     def succeeded(self) -> None:
         """End the backoff."""
         self._restart(0)
+        self._trust = _FULL_TRUST
         recovered, self.recovered = self.recovered, Flag()
         recovered.set()
 
     def failed(self, attempt: int, lacks_sessions: bool) -> None:
         """Record a failure. If fresh jobs restarted the interval, steady arrivals would starve the retries."""
         self.lacks_sessions = lacks_sessions
+        self._trust -= _COSTS.get(attempt, 0)
         if attempt > 1 or not self.interval:
             self._restart(self.interval or FIRST_INTERVAL)
 
@@ -36,7 +42,7 @@ class Backoff:
         if self.end.left() > 0:
             return attempt == 1
         if self.interval and (attempt > 1 or not fresh_only):
-            self._restart(2 * self.interval)
+            self._restart((1.05 if self._trust > 0 else 2) * self.interval)
         return True
 
     def _restart(self, interval: float) -> None:
