@@ -14,7 +14,7 @@ func attemptBugs() []bug {
 			"internal/retry/worker.go", "b.trust > 0", "false",
 		}}},
 		{"jobs-blind-trust", "a worker that sees only retries uses them up in an outage", tests + "TestBackoffInAnOutageThatOneWorkerNoticesFirst", []edit{{
-			"internal/retry/worker.go", "secondAttemptCost = 1", "secondAttemptCost = 0",
+			"internal/retry/worker.go", "b.trust -= secondAttemptCost", "b.trust -= 0",
 		}}},
 		{"jobs-dead-host", "a job loses an attempt to each idle worker of a dead host", drills, []edit{{
 			"internal/core/machine/retries.go", "return m.version >= core.VersionOfJobs && lost", "return m.version < core.FirstVersion && lost",
