@@ -40,6 +40,9 @@ type Op struct {
 	// the client never knew.
 	LastValid int64 `json:"sure,omitempty"`
 
+	// Overdue is set if an element arrived when less than half of the receiver's lease was left.
+	Overdue bool `json:"overdue,omitempty"`
+
 	Token   uint64 `json:"token,omitempty"`
 	Session string `json:"session,omitempty"`
 	N       int64  `json:"n,omitempty"`     // a number of permits or elements, a delta, a revision

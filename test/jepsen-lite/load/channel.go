@@ -73,7 +73,7 @@ const (
 //
 //	send, trysend     N is the priority; the element is the ID of the operation
 //	recv, tryrecv     Value is the element
-//	recvack           Value; N is the attempt; Token
+//	recvack           Value; N is the attempt; Token; Overdue
 //	ack, nack         Parent is the recvack; LastValid
 //	close             no other fields
 //	len               N is the number of elements in the channel
@@ -177,7 +177,7 @@ func (u *channelUser) receiveAndAck(ctx context.Context, d time.Duration) *histo
 	var delivery *client.Delivery[string]
 	received := u.record(history.Op{Verb: "recvack"}, func(o *history.Op) (err error) {
 		if delivery, err = u.ch.RecvAck(ctx); err == nil {
-			o.Value, o.N, o.Token = delivery.Value, int64(delivery.Attempt), uint64(delivery.Token())
+			u.w.describeDelivery(o, delivery)
 		}
 		return err
 	})
@@ -194,6 +194,13 @@ func (u *channelUser) receiveAndAck(ctx context.Context, d time.Duration) *histo
 	o := history.Op{Object: received.Object, Verb: verb, Parent: received.ID, LastValid: lastValid}
 	_, _ = u.w.record(o, func(*history.Op) error { return end(ctx) })
 	return received
+}
+
+// describeDelivery completes the record of a recvack.
+func (w *Worker) describeDelivery(o *history.Op, d *client.Delivery[string]) {
+	o.Value, o.N, o.Token = d.Value, int64(d.Attempt), uint64(d.Token())
+	s := w.Client.Session() // a later session if d is already lost
+	o.Overdue = time.Until(s.Deadline) < s.TTL/2 || d.Err() != nil
 }
 
 func (u *channelUser) close(ctx context.Context) *history.Op {

@@ -87,6 +87,9 @@ func TestChannelHistories(t *testing.T) {
 			{"two deliveries have the same attempt number",
 				"a send 1-2; b recvack 3-4 value=a n=1 token=1; c nack 5-6 of=b; d recvack 7-8 value=a n=1 token=2; " +
 					"e ack 9-10 of=d", "deliveries"},
+			{"the delivery to an unresponsive client is not an attempt",
+				"a send 1-2; b recvack 3-4 value=a n=1 token=1 overdue; c ack 5-6 fail of=b; d recvack 7-8 value=a n=1 token=2; " +
+					"e ack 9-10 of=d", ""},
 			{"a returned element is not the next one that is delivered",
 				"a send 1-2; z send 3-4; b recvack 5-6 value=a n=1 token=1; c nack 7-8 of=b; y recvack 9-10 value=z n=1 token=2; " +
 					"d recvack 11-12 value=a n=2 token=3; e ack 13-14 of=d; x ack 13-14 of=y", "order"},

@@ -123,7 +123,9 @@ func (c *channelHistory) addReceive(o *history.Op, e *element, deliveries map[hi
 // findAck sets ack. It prefers an acknowledgement that succeeded. Otherwise one with an unknown outcome
 // counts if no later delivery shows that it had no effect.
 func (e *element) findAck() {
-	slices.SortFunc(e.deliveries, func(a, b *delivery) int { return cmp.Compare(a.receive.N, b.receive.N) })
+	slices.SortFunc(e.deliveries, func(a, b *delivery) int {
+		return cmp.Or(cmp.Compare(a.receive.N, b.receive.N), cmp.Compare(a.receive.Token, b.receive.Token))
+	})
 	for i, d := range e.deliveries {
 		if d.end == nil || d.end.Verb != "ack" || e.ackCertain {
 			continue
@@ -211,6 +213,12 @@ func (c *channelHistory) checkExactlyOnce(v *Verdict) {
 	}
 }
 
+// mayNotCount reports whether the cluster may have taken a delivery for one to a dead host, which is not an attempt
+// (rule E15). Its receiver must have been late with its renewals, and must not have ended it.
+func mayNotCount(receive, end *history.Op) bool {
+	return receive.Overdue && (end == nil || end.Outcome != history.OK)
+}
+
 // checkDeliveries checks that an element with acknowledgement belongs to one client at a time, that its
 // tokens rise from attempt to attempt, and that nobody receives it after it was acknowledged.
 func (c *channelHistory) checkDeliveries(v *Verdict) {
@@ -225,7 +233,7 @@ func (c *channelHistory) checkDeliveries(v *Verdict) {
 			}
 			before, o := e.deliveries[i-1], d.receive
 			switch {
-			case o.N <= before.receive.N:
+			case o.N == before.receive.N && !mayNotCount(before.receive, before.end):
 				v.violationf("%s and %s both are attempt %d to deliver the element of %s.", before.receive, o, o.N, e.send)
 			case o.Token <= before.receive.Token:
 				v.violationf("%s got token %d for the element of %s, after %s had got token %d.", o, o.Token, e.send, before.receive, before.receive.Token)

@@ -103,6 +103,8 @@ func parseField(t *testing.T, o *history.Op, field string) {
 		o.Found = name == "found"
 	case busyResult, closedResult, cutShortResult:
 		o.Value, o.Found = name, false
+	case "overdue":
+		o.Overdue = true
 	case "stale":
 		o.Error = fence.ErrStale.Error()
 	case "of":

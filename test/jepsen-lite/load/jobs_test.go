@@ -113,6 +113,7 @@ func TestQueueHistories(t *testing.T) {
 		{"a job is rejected", rejected + next + "n=1 +q/x=a2@1", ""},
 		{"a rejection may have succeeded", received + "a2 reject 10- of=a; " + next + "n=1 +q/x=a2@1", ""},
 		{"receivers die before they record their attempts", "j send 0-1; " + next + "n=1 +q/x=died@3", ""},
+		{"an unresponsive receiver dies", "j send 0-1; a recvack 2-3 value=j n=1 token=1 overdue; " + next + "n=1", ""},
 		{"a delay on a clock that is 5% fast", "j send 0-50 n=100; a recvack 2-96 value=j n=1 token=1", ""},
 		{"a send and an acknowledgement with unknown outcome", received + "a2 ack 4- of=a; k send 5-; " + drained, ""},
 
@@ -128,6 +129,7 @@ func TestQueueHistories(t *testing.T) {
 		{"Fail does not report the last attempt", third + "c2 fail 310-311 of=c false", "attempts"},
 
 		{"a crash does not count", received + next + "n=1", "retries"},
+		{"a late failure does not count", "j send 0-1; a recvack 2-3 value=j n=1 token=1 overdue; a2 nack 4-5 of=a; " + next + "n=1", "retries"},
 		{"the backoff is too short", once + "b recvack 12-104 value=j n=2 token=2", "retries"},
 		{"the backoff does not double", twice + "c recvack 112-220 value=j n=3 token=3", "retries"},
 		{"a rejected job returns", rejected + next + "n=2", "retries"},

@@ -26,8 +26,8 @@ const (
 //
 //	policy        no other fields
 //	send          N is the delay in nanoseconds; the job is the ID of the operation
-//	recvack       Value is the job; N is the attempt; Token. A dead letter has one of Entries, with its
-//	              channel as Key, its reason as Value, and its attempts as N
+//	recvack       Value is the job; N is the attempt; Token; Overdue. A dead letter has one of Entries,
+//	              with its channel as Key, its reason as Value, and its attempts as N
 //	ack, nack     Parent is the recvack; LastValid
 //	fail, reject  the same; the reason is the ID of the operation; Found if the job is dead now
 //	redrive       N is the number of jobs that moved
@@ -127,7 +127,7 @@ func (u *queueUser) receive(ctx context.Context, orDead bool) (d *client.Deliver
 		if l := d.DeadLetter; l != nil {
 			o.Entries = []history.Pair{{Key: l.Channel, Value: l.Reason, N: int64(l.Attempts)}}
 		}
-		o.Value, o.N, o.Token = d.Value, int64(d.Attempt), uint64(d.Token())
+		u.w.describeDelivery(o, d)
 		return nil
 	})
 	return d, received

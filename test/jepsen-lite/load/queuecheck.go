@@ -116,8 +116,8 @@ func (v *Verdict) checkJobAttempts(j job) {
 	}
 }
 
-// checkRetries checks that each delivery counts as an attempt, however it ends, that the backoff follows it,
-// and that a dead job stays dead.
+// checkRetries checks that each delivery to a responsive receiver counts as an attempt, however it ends, that the
+// backoff follows it, and that a dead job stays dead.
 func (v *Verdict) checkRetries(j job) {
 	for i := 1; i < len(j.attempts); i++ {
 		previous, a := j.attempts[i-1], j.attempts[i]
@@ -126,6 +126,7 @@ func (v *Verdict) checkRetries(j job) {
 		case a.isDeadLetter():
 		case previous.isDeadLetter() || previous.killed():
 			v.violationf("%s got the job %s from the queue, although it was dead since %s.", a, j.id, previous)
+		case a.N == previous.N && mayNotCount(previous.Op, previous.end):
 		case a.N <= previous.N:
 			v.violationf("%s is attempt %d at the job %s, but %s was attempt %d.", a, a.N, j.id, previous, previous.N)
 		case a.Return < earliestEnd(max(previous.Call, previous.end.LastValid), backoff):
