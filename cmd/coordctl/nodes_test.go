@@ -5,10 +5,11 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os/signal"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -23,46 +24,49 @@ import (
 // If the endpoints belong to several clusters, each command refuses and names the clusters. With
 // --cluster, only the endpoints of that cluster are used.
 func TestEndpointsOfSeveralClusters(t *testing.T) {
-	t.Parallel()
-	// Only endpoints that respond at about the same time are compared (rule B9), and the tolerance grows with the
-	// latency. Without latency it is 100 ms, which a busy machine exceeds.
-	latency := grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-		time.Sleep(time.Second)
-		return handle(ctx, req)
-	})
-	a, asked := clitest.StartSingleNode(t, "aaa", latency)
-	b, _ := clitest.StartSingleNode(t, "bbb", latency)
-	c, _ := clitest.StartSingleNode(t, "ccc", latency)
-	var running sync.WaitGroup
-	check := func(command, cluster string, want int, parts ...string) {
-		running.Go(func() {
+	a, asked := clitest.StartSingleNode(t, "aaa")
+	b, _ := clitest.StartSingleNode(t, "bbb")
+	c, _ := clitest.StartSingleNode(t, "ccc")
+	environ := []string{endpoint.EnvEndpoints + "=" + strings.Join([]string{a, b, c}, ",")}
+
+	// Only endpoints that respond within 100 ms of each other are compared (rule B9). In a bubble, the clock stands
+	// still while a connection is open, so all of them do. The goroutines of package signal must start outside it.
+	_, stop := signal.NotifyContext(t.Context(), syscall.SIGHUP)
+	stop()
+	synctest.Test(t, func(t *testing.T) {
+		for command, want := range map[string]int{
+			"lock x -- true": app.ExitCoordctl, "elect x -- true": app.ExitCoordctl,
+			"status": app.ExitRefused, "session ls": app.ExitRefused, "send x y": app.ExitRefused, "elect --observe x": app.ExitRefused,
+		} {
 			var out, errs bytes.Buffer
-			environ := []string{endpoint.EnvEndpoints + "=" + strings.Join([]string{a, b, c}, ","), endpoint.EnvCluster + "=" + cluster}
-			if code := execute(t.Context(), strings.Fields("--timeout 60 "+command), nil, &out, &errs, environ); code != want {
-				t.Errorf("%s: exit code %d, want %d: %s", command, code, want, &errs)
+			code := execute(t.Context(), append([]string{"--timeout", "60"}, strings.Fields(command)...), nil, &out, &errs, environ)
+			if code != want {
+				t.Errorf("%s: exit code %d, want %d", command, code, want)
 			}
-			for _, part := range parts {
+			for _, part := range []string{"3 clusters", "aaa at " + a, "bbb at " + b, "ccc at " + c, "COORD_CLUSTER"} {
 				if !strings.Contains(errs.String(), part) {
 					t.Errorf("%s: %q does not contain %q", command, &errs, part)
 				}
 			}
-		})
-	}
-	for command, want := range map[string]int{
-		"lock x -- true": app.ExitCoordctl, "elect x -- true": app.ExitCoordctl,
-		"status": app.ExitRefused, "session ls": app.ExitRefused, "send x y": app.ExitRefused, "elect --observe x": app.ExitRefused,
-	} {
-		check(command, "", want, "3 clusters", "aaa at "+a, "bbb at "+b, "ccc at "+c, "COORD_CLUSTER")
-	}
-	check("--cluster aaa session ls", "", 0)
-	check("status", "bbb", 0)
-	check("--cluster ddd status", "", app.ExitRefused)
-	check("--endpoints "+a+",127.0.0.1:1 --cluster ddd session ls", "", app.ExitUnavailable,
-		"127.0.0.1:1 (other endpoints do not belong to cluster ddd)")
-	if running.Wait(); !t.Failed() {
-		if got := <-asked; got != "aaa" {
-			t.Errorf("the call named cluster %q", got)
 		}
+		var out, errs bytes.Buffer
+		if code := execute(t.Context(), []string{"--timeout", "60", "--cluster", "aaa", "session", "ls"}, nil, &out, &errs, environ); code != 0 {
+			t.Fatalf("exit %d: %s", code, &errs)
+		}
+		if code := execute(t.Context(), []string{"--timeout", "60", "status"}, nil, &out, &errs, append(environ, endpoint.EnvCluster+"=bbb")); code != 0 {
+			t.Errorf("status with COORD_CLUSTER: exit code %d: %s", code, &errs)
+		}
+		if code := execute(t.Context(), []string{"--timeout", "60", "--cluster", "ddd", "status"}, nil, &out, &errs, environ); code != app.ExitRefused {
+			t.Errorf("status of a cluster that does not exist: exit code %d", code)
+		}
+	})
+	if got := <-asked; got != "aaa" {
+		t.Errorf("the call named cluster %q", got)
+	}
+	var out, errs bytes.Buffer
+	code := execute(t.Context(), []string{"--timeout", "60", "--endpoints", a + ",127.0.0.1:1", "--cluster", "ddd", "session", "ls"}, nil, &out, &errs, nil)
+	if code != app.ExitUnavailable || !strings.Contains(errs.String(), "127.0.0.1:1 (other endpoints do not belong to cluster ddd)") {
+		t.Errorf("with an endpoint that does not answer: exit code %d: %s", code, &errs)
 	}
 }
 

@@ -70,11 +70,11 @@ func (n singleNode) ListSessions(ctx context.Context, _ *coordv1.ListSessionsReq
 
 // StartSingleNode starts the only node of the cluster with this id. asked receives the cluster that each
 // call of ListSessions names.
-func StartSingleNode(t *testing.T, id string, options ...grpc.ServerOption) (addr string, asked <-chan string) {
+func StartSingleNode(t *testing.T, id string) (addr string, asked <-chan string) {
 	t.Helper()
 	n := singleNode{id: id, asked: make(chan string, 1)}
 	return Serve(t, func(s *grpc.Server) {
 		coordv1.RegisterClusterServiceServer(s, n)
 		coordv1.RegisterSessionServiceServer(s, n)
-	}, options...), n.asked
+	}), n.asked
 }
