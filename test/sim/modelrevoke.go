@@ -74,11 +74,11 @@ func (m *logModel) readRenewals(r *machine.Renew, result any, now core.Clock) {
 
 func (m *logModel) takeHold(w *world, s *sessionState, h *holdState) {
 	w.coverage.hit(reachedHoldTaken)
-	m.attempt.reason = "an operator revoked the delivery"
 	m.removeHold(h)
-	if h.delayedUntil != 0 {
+	if h.delayedUntil != 0 { // the delivery has ended, so its element gets the default reason
 		return
 	}
+	m.attempt.reason = "an operator revoked the delivery"
 	m.taken[h.key] = true
 	for _, q := range s.requests {
 		if q.key == h.key {
