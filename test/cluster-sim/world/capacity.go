@@ -89,7 +89,13 @@ func (w *world) limitCapacity(s *server, cfg *node.Config, ports *node.Ports) {
 	host := s.host
 	r := rand.New(rand.NewPCG(w.seed, uint64(slices.Index(w.hosts, host))))
 	cfg.Memory = node.MemoryBudget{Bytes: oneOf[int64](r, shippedMemory, shippedMemory, shippedMemory, largerMemory), Source: "the simulation"}
-	ports.DiskBudget = s.volume.budget
+	ports.DiskBudget = func() int64 {
+		budget := s.volume.budget()
+		if budget < usualDisk {
+			w.sawSmallDisk.Store(true)
+		}
+		return budget
+	}
 	ports.ScaleLimit = func(l capacity.Limit) capacity.Limit {
 		l.Bytes, l.Reserve = l.Bytes/w.plan.scale, l.Reserve/w.plan.scale
 		w.oracle.Measured(host, l)

@@ -207,7 +207,8 @@ func (w *world) checkHistories() int {
 			w.count(flightErrorShared, v.Counts[load.CountSharedErrors])
 			w.count(flightResultLate, v.Counts[load.CountLateResults])
 			w.count(flightTakenOver, v.Counts[load.CountTakeOvers])
-			if len(v.Violations) > 0 && !v.OfEffort() {
+			lackedSpace := w.plan.crowded || w.sawSmallDisk.Load()
+			if len(v.Violations) > 0 && !v.OfEffort() && (v.Checker != load.ReasonsChecker || !lackedSpace) {
 				w.noteOperations(v.Violations[0], byWorkload[l.Name])
 				w.failf(v.Checker, "%s: %s", v.Object, v.Violations[0])
 			}

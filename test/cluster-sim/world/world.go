@@ -39,6 +39,8 @@ type world struct {
 	crowd       crowdState
 	cpus        sync.Map // *cpu by *seeded.Process
 
+	sawSmallDisk atomic.Bool // a node has measured a small or full disk
+
 	timing   sync.Mutex
 	timeRand *rand.Rand               // for latencies; guarded by timing
 	delays   map[string]time.Duration // added to the latency of a host; guarded by timing

@@ -137,7 +137,7 @@ func TestQueueHistories(t *testing.T) {
 
 		{"a job dies too early", twice + next + "n=1 +q/x=died@2", "dead letters"},
 		{"the reason of an earlier attempt", dead + next + "n=1 +q/x=a2@3", "dead letters"},
-		{"no reason", third + next + "n=1 +q/x=@3", "dead letters"},
+		{"no reason", third + next + "n=1 +q/x=@3", ReasonsChecker},
 		{"the wrong channel", dead + next + "n=1 +q/y=c2@3", "dead letters"},
 		{"the wrong number of attempts", rejected + next + "n=1 +q/x=a2@3", "dead letters"},
 

@@ -9,6 +9,10 @@ import (
 	"coordd.dev/test/jepsen-lite/history"
 )
 
+// ReasonsChecker names the checker that requires every dead letter to have a reason. Only a cluster that has never
+// been short of space promises that.
+const ReasonsChecker = "kept reasons"
+
 // A job is what the history shows of one element of a queue. Attempts may be missing: a receiver can die or
 // lose its session before it learns of a delivery.
 type job struct {
@@ -74,6 +78,7 @@ func checkQueues(ops []*history.Op) []Verdict {
 		if queue != redrivenQueue {
 			check("retries", (*Verdict).checkRetries)
 			check("dead letters", (*Verdict).checkDeadLetters)
+			check(ReasonsChecker, (*Verdict).checkReasonsKept)
 		}
 		if slices.ContainsFunc(objects[queue], func(o *history.Op) bool { return o.Verb == "drained" && o.Found }) {
 			check("no job lost", (*Verdict).checkJobFinished)
@@ -138,7 +143,7 @@ func (v *Verdict) checkRetries(j job) {
 }
 
 // checkDeadLetters checks that a dead letter was rejected or has used up its attempts, and that it names its
-// queue, its attempts and the reason of the last one.
+// queue, its attempts and, if it has a reason, that of the last one.
 func (v *Verdict) checkDeadLetters(j job) {
 	last := jobAttempt{&history.Op{}, &history.Op{}} // in the queue
 	for _, a := range j.attempts {
@@ -148,12 +153,23 @@ func (v *Verdict) checkDeadLetters(j job) {
 		}
 		v.count("dead letters", 1)
 		switch letter := a.Entries[0]; {
-		case letter.Key != v.Object || letter.Value == "":
-			v.violationf("%s got a dead letter of %s that names the channel %q and the reason %q.", a, v.Object, letter.Key, letter.Value)
-		case last.killed() && (letter.N != last.N || letter.Value != string(last.end.ID)):
+		case letter.Key != v.Object:
+			v.violationf("%s got a dead letter of %s that names the channel %q.", a, v.Object, letter.Key)
+		case last.killed() && (letter.N != last.N || hasReason(letter) && letter.Value != string(last.end.ID)):
 			v.violationf("%s got a dead letter with %d attempts and the reason %q, but %s gave it up at attempt %d.", a, letter.N, letter.Value, last.end, last.N)
 		case letter.N != queueAttempts && (letter.N != last.N || !last.mayHaveEnded("reject")):
 			v.violationf("%s got the job %s as a dead letter after %d of %d attempts, although nobody rejected it then.", a, j.id, letter.N, queueAttempts)
+		}
+	}
+}
+
+// hasReason reports whether the reason of a dead letter was stored. State machine version 11 needs a placeholder.
+func hasReason(letter history.Pair) bool { return letter.Value != "" && letter.Value != "(omitted)" }
+
+func (v *Verdict) checkReasonsKept(j job) {
+	for _, a := range j.attempts {
+		if a.isDeadLetter() && !hasReason(a.Entries[0]) {
+			v.violationf("%s got the job %s as a dead letter without a reason.", a, j.id)
 		}
 	}
 }
