@@ -3,7 +3,7 @@ import { monotonic } from "./clock.js";
 
 export const FIRST_INTERVAL = 100;
 
-/** A success earns trust, and failures cost it, by attempt. A trusted worker's jobs are probably at fault. */
+/** A success restores the worker's trust. A failure reduces it by the cost of that attempt number. */
 const FULL_TRUST = 24;
 const COSTS: Partial<Record<number, number>> = { 1: 8, 2: 1 };
 

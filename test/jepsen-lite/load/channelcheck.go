@@ -213,8 +213,8 @@ func (c *channelHistory) checkExactlyOnce(v *Verdict) {
 	}
 }
 
-// mayNotCount reports whether the cluster may have taken a delivery for one to a dead host, which is not an attempt
-// (rule E15). Its receiver must have been late with its renewals, and must not have ended it.
+// mayNotCount reports whether rule E15 allows a delivery not to count as an attempt. That is the case if its receiver
+// was late in renewing its lease, and did not end the delivery.
 func mayNotCount(receive, end *history.Op) bool {
 	return receive.Overdue && (end == nil || end.Outcome != history.OK)
 }

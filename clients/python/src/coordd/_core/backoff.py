@@ -4,7 +4,7 @@ from .waiting import Deadline, Flag
 
 FIRST_INTERVAL = 0.1  # seconds
 
-# A success earns trust, and failures cost it, by attempt. A trusted worker's jobs are probably at fault.
+# A success restores the worker's trust. A failure reduces it by the cost of that attempt number.
 _FULL_TRUST, _COSTS = 24, {1: 8, 2: 1}
 
 
