@@ -142,16 +142,16 @@ func (d *describer) watch(ctx context.Context) error {
 
 // display returns the object's current state for "describe -w". If the object does not exist, display
 // returns an empty description with the given revision.
-func (d *describer) display(ctx context.Context, revision uint64) (display, error) {
+func (d *describer) display(ctx context.Context, revision uint64) (rendering, error) {
 	desc, queue, err := d.fetch(ctx)
 	if isNotFound(err) {
 		desc, err = &coordv1.Description{Kind: d.resource.Kind, Name: d.name, Revision: revision}, nil
 	}
 	if err != nil {
-		return display{}, err
+		return rendering{}, err
 	}
 	past, err := d.fetchPast(ctx)
-	return display{revision: desc.GetRevision(), json: newDescriptionJSON(desc, queue, past), text: d.tables(desc, queue, past)}, err
+	return rendering{revision: desc.GetRevision(), json: newDescriptionJSON(desc, queue, past), text: d.tables(desc, queue, past)}, err
 }
 
 // print prints the object in the format selected by -o.

@@ -11,21 +11,21 @@ import (
 // object's holders change. On a terminal, it also redraws the screen periodically.
 type displayWatcher struct {
 	*app.App
-	fetch func(ctx context.Context, revision uint64) (display, error) // returns the state at revision or later
+	fetch func(ctx context.Context, revision uint64) (rendering, error) // returns the state at revision or later
 
 	shownRevision uint64
 	shownState    string
 	printedBefore bool
 }
 
-// A display is one state of the object, ready to be printed.
-type display struct {
+// A rendering is one state of the object, ready to be printed.
+type rendering struct {
 	revision uint64
 	json     any
 	text     string
 
 	// state summarizes the content, excluding times. It is set only if the content can change without a watch event.
-	// If it is set, the display is fetched again on each heartbeat, and printed if the summary has changed.
+	// If it is set, the state is fetched again on each heartbeat, and printed if the summary has changed.
 	state string
 }
 

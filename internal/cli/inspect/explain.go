@@ -113,15 +113,15 @@ func (e *explainer) run(ctx context.Context, session, watch bool) (err error) {
 }
 
 // display returns the current output for "explain -w". It works even if the object does not exist yet.
-func (e *explainer) display(ctx context.Context, revision uint64) (display, error) {
+func (e *explainer) display(ctx context.Context, revision uint64) (rendering, error) {
 	x, err := e.find(ctx, false)
 	if fail, ok := errors.AsType[*app.Failure](err); ok && fail.Code == app.ExitNotFound {
 		x, err = e.explainFree(e.resources[0], nil), nil
 	}
 	if err != nil {
-		return display{}, err
+		return rendering{}, err
 	}
-	return display{revision: max(revision, x.desc.GetRevision()), json: x, text: e.text(x)}, nil
+	return rendering{revision: max(revision, x.desc.GetRevision()), json: x, text: e.text(x)}, nil
 }
 
 // text returns the explanation in human-readable form.

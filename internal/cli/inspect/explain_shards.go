@@ -131,7 +131,7 @@ func (e *explainer) watchShards(ctx context.Context) error {
 }
 
 // displayShards returns the current explanation for a shard set, even if the set does not exist yet.
-func (e *explainer) displayShards(ctx context.Context, revision uint64) (display, error) {
+func (e *explainer) displayShards(ctx context.Context, revision uint64) (rendering, error) {
 	x, err := e.findShards(ctx)
 	state := "absent"
 	switch {
@@ -139,9 +139,9 @@ func (e *explainer) displayShards(ctx context.Context, revision uint64) (display
 		x = new(explanation)
 		x.addf("There is no shard set %s.", humanize.QuoteFull(e.name))
 	case err != nil:
-		return display{}, err
+		return rendering{}, err
 	default:
 		state = fmt.Sprint(x.set.Summary(), x.set.Delayed, x.set.Table())
 	}
-	return display{revision: max(revision, x.desc.GetRevision()), json: x, text: e.text(x), state: state}, nil
+	return rendering{revision: max(revision, x.desc.GetRevision()), json: x, text: e.text(x), state: state}, nil
 }

@@ -271,10 +271,10 @@ func TestExplainShards(t *testing.T) {
 func TestWatchOfShardsPrintsNewStates(t *testing.T) {
 	var out strings.Builder
 	states := []string{"a", "a", "b"}
-	w := &displayWatcher{App: &app.App{Stdout: &out}, fetch: func(context.Context, uint64) (display, error) {
+	w := &displayWatcher{App: &app.App{Stdout: &out}, fetch: func(context.Context, uint64) (rendering, error) {
 		state := states[0]
 		states = states[1:]
-		return display{revision: 9, text: state, state: state}, nil
+		return rendering{revision: 9, text: state, state: state}, nil
 	}}
 	for i, r := range []*coordv1.WatchResponse{{}, {Revision: 9, Changes: []*coordv1.ObjectChange{{}}}, {}, {}} {
 		if err := w.handle(t.Context(), r, i == 0); err != nil {
