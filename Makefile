@@ -64,7 +64,7 @@ DIRTY     ?=
 # Where `make client-module` writes the module.
 DIR ?=
 
-LDFLAGS := $(if $(VERSION),-X coordd.dev/internal/buildinfo.linked=$(VERSION))
+LDFLAGS := $(if $(VERSION),-X coordd.dev/internal/platform/buildinfo.linked=$(VERSION))
 # In a checkout, record the commit even if GOFLAGS says otherwise.
 BUILDVCS := $(shell git rev-parse --verify --quiet HEAD >/dev/null 2>&1 && echo -buildvcs=true)
 
@@ -96,7 +96,7 @@ packages: ## build the packages for which this machine has the tools into dist/
 # The path goes through the environment, so it may contain any character.
 client-module: export CLIENT_MODULE_DIR := $(value DIR)
 client-module: ## write a Go module with only the client, and few requirements, to DIR=/path/to/coordd-client
-	@$(SOLO) run $(BUILDVCS) -ldflags '$(LDFLAGS)' ./internal/clientmodule "$$CLIENT_MODULE_DIR"
+	@$(SOLO) run $(BUILDVCS) -ldflags '$(LDFLAGS)' ./cmd/internal/clientmodule "$$CLIENT_MODULE_DIR"
 
 GENERATORS := tool-buf tool-protoc-gen-go tool-protoc-gen-go-grpc
 
@@ -119,7 +119,7 @@ STRESSFLAGS ?=
 
 # The quick tier; package internal/testenv has its rules. It omits the commands and the packages that import
 # etcd, which are slow to link.
-HEAVY  := $(addprefix coordd.dev/,cmd/% coordtest/onetcd internal/node internal/node/etcd internal/node/etcdclient raftstore/etcdlog)
+HEAVY  := $(addprefix coordd.dev/,cmd/coord% coordtest/onetcd internal/node internal/node/etcd internal/node/etcdclient raftstore/etcdlog)
 TESTED  = $(shell $(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
 QUICK   = ./test/cluster-sim/world ./test/sim ./test/differential $(filter-out $(HEAVY),$(TESTED))
 
@@ -144,7 +144,7 @@ stress: ## repeat the quick tests to find flaky ones; PKG=./client and RUN=Fligh
 
 # The slowest packages come first.
 test-system: test-binaries ## run all Go tests at full size, including those with real processes, ports and time
-	@$(GOTEST) $(OVERLAP) ./test/e2e ./test/docs ./cmd/... $(call except,$(QUICK)); status=$$?; \
+	@$(GOTEST) $(OVERLAP) ./test/e2e ./test/docs ./cmd/coordctl ./cmd/coordd $(call except,$(QUICK)); status=$$?; \
 		$(QUICKTEST) -count=1 $(OVERLAP) $(if $(SKIPROUNDS),-skip '$(ROUNDS)') $(QUICK) && exit $$status
 
 test-rounds: ## the part of test-system that repeats the most expensive quick tests with more rounds
@@ -164,14 +164,14 @@ test-etcd-installed: test-binaries ## run the etcd engine's tests against the et
 	$(GOTEST) ./raftstore/etcdlog
 
 # The packages whose goroutines interact on the path of a call.
-CONCURRENT := ./client ./internal/multistream ./internal/node/redis ./internal/server ./internal/server/keys \
+CONCURRENT := ./client ./internal/rpc/multistream ./internal/frontend/redis ./internal/server ./internal/server/keys \
 	./internal/server/replica ./internal/server/stream ./raftstore ./raftstore/hraft
 
 # The race detector has nothing to find in packages without goroutines, or in tests that mainly read source or run
 # other programs. cluster-sim would trigger the harmless race that raftstore/hraft/doc.go describes.
 PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./test/sim ./test/jepsen-lite/report \
-	$(addprefix ./internal/,cli/schedule durable node/redis/script operror server/apierror server/protocol server/redact)
-HARNESSES := ./internal/arch ./internal/buildinfo ./internal/clientmodule $(addprefix ./test/,cluster-sim/... compat crash differential docs drill e2e monitoring overlay planted quickstart stress)
+	$(addprefix ./internal/,cli/schedule platform/durable frontend/redis/script rpc/rpcerror server/apierror server/protocol server/redact)
+HARNESSES := ./internal/testenv/arch ./internal/platform/buildinfo ./cmd/internal/clientmodule $(addprefix ./test/,cluster-sim/... compat crash differential docs drill e2e monitoring overlay planted quickstart stress)
 OTHER      = $(call except,$(CONCURRENT) $(PURE) $(HARNESSES))
 
 # Race builds share no packages with other builds, so they can use flags that compile faster.
@@ -330,7 +330,7 @@ check-generated: $(GENERATORS) ## check that the Go code of the protocol is curr
 		{ diff -ru api "$$dir/api" || { echo "the generated code is out of date; run make generate" >&2; exit 1; }; }
 
 cross: ## type-check the client and coordtest for Windows and macOS, and the programs for macOS
-	$(GOTEST) -v ./internal/arch -run TestPlatforms -args -full
+	$(GOTEST) -v ./internal/testenv/arch -run TestPlatforms -args -full
 
 check: ## run the checks that gate each submission, without installing system packages
 	+.ci/run local

@@ -17,11 +17,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/certs"
+	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // This file converts rejected calls, stream errors and outcome codes into client errors. It is the
@@ -50,7 +50,7 @@ func newCallError(err error) *callError {
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
-			if d.GetDomain() == operror.Domain {
+			if d.GetDomain() == rpcerror.Domain {
 				r.reason = coordv1.Reason(coordv1.Reason_value["REASON_"+d.GetReason()])
 				r.metadata = d.GetMetadata()
 			}
@@ -63,7 +63,7 @@ func newCallError(err error) *callError {
 
 func (r *callError) Error() string { return r.message }
 
-func (r *callError) Parts() *operror.Error { return operror.FromStatus(r.cause) }
+func (r *callError) Parts() *rpcerror.Error { return rpcerror.FromStatus(r.cause) }
 
 // Unwrap returns the exported sentinel error for r's reason, or the underlying gRPC error if there is
 // none.
@@ -228,7 +228,7 @@ func outcomeError(o *coordv1.Outcome) error {
 		return deadlockError(o)
 	case coordv1.Code_CODE_FORBIDDEN:
 		if why := o.GetData(); len(why) > 0 {
-			return fmt.Errorf("%w: %w", ErrForbidden, operror.New("", string(why), ""))
+			return fmt.Errorf("%w: %w", ErrForbidden, rpcerror.New("", string(why), ""))
 		}
 		return ErrForbidden
 	default:
@@ -317,7 +317,7 @@ func (f endpointFault) isMisconfigured() bool {
 
 func (e *unreachableError) Error() string { return e.Parts().Error() }
 
-func (e *unreachableError) Parts() *operror.Error {
+func (e *unreachableError) Parts() *rpcerror.Error {
 	var b strings.Builder
 	switch {
 	case e.answered:
@@ -333,7 +333,7 @@ func (e *unreachableError) Parts() *operror.Error {
 		}
 		fmt.Fprintf(&b, " at %s: %s", f.addr, f.fault)
 	}
-	return operror.New("", b.String(), e.hint())
+	return rpcerror.New("", b.String(), e.hint())
 }
 
 // hint suggests what the user can do about the error. It returns "" if the error already says what is wrong.

@@ -8,7 +8,7 @@ import (
 	"runtime/debug"
 	"sync/atomic"
 
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 )
 
 var errGoexit = errors.New("the function called runtime.Goexit")

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/certs"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // TLSFiles specifies the PEM files used by [WithTLSFiles].

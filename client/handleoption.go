@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // A HandleOption configures a handle, such as a [Mutex]. Pass it to the function or [Client] method

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // A loop applies the error policy to one long-running call, such as [Election.Run]. The call invokes

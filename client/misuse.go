@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/logqueue"
+	"coordd.dev/internal/platform/logqueue"
 )
 
 // This file reports API misuse that cannot be returned as an error.

@@ -17,10 +17,10 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/logqueue"
+	"coordd.dev/internal/platform/logqueue"
+	"coordd.dev/internal/rpc/certs"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 const (

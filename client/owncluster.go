@@ -11,8 +11,8 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // This file makes sure that a client talks to one cluster only (rule B9, see package endpoint).

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // A pacer shares a [retry.WorkerBackoff] among a worker's consumers. While the worker backs off, they take turns to

@@ -15,7 +15,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/testenv"
 )
 
@@ -90,7 +90,7 @@ func TestLazyConnect(t *testing.T) {
 func TestLazyConnectReportsMisconfiguration(t *testing.T) {
 	wantErr(t, errOf(client.Dial(t.Context(), "nowhere", client.WithLazyConnect(), noNetwork(t))), client.ErrInvalid)
 	quota := must(status.New(codes.ResourceExhausted, "1 of 1 sessions").WithDetails(
-		&errdetails.ErrorInfo{Domain: operror.Domain, Reason: "LIMIT", Metadata: map[string]string{"resource": "sessions"}}))(t).Err()
+		&errdetails.ErrorInfo{Domain: rpcerror.Domain, Reason: "LIMIT", Metadata: map[string]string{"resource": "sessions"}}))(t).Err()
 	for cluster, want := range map[string]error{"other": client.ErrWrongCluster, "": client.ErrLimit} {
 		synctest.Test(t, func(t *testing.T) {
 			var log logBook

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // awaitLeaderTimeout is slightly longer than the server's AwaitLeader timeout.

@@ -12,14 +12,14 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // A new session fails at once. One that was open tries again, and logs why once a minute.
 func TestQuotaOfSessionsIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refusal := must(status.New(codes.ResourceExhausted, "1 of 1 sessions").WithDetails(
-			&errdetails.ErrorInfo{Domain: operror.Domain, Reason: "LIMIT", Metadata: map[string]string{"resource": "sessions"}}))(t).Err()
+			&errdetails.ErrorInfo{Domain: rpcerror.Domain, Reason: "LIMIT", Metadata: map[string]string{"resource": "sessions"}}))(t).Err()
 		var attaches atomic.Int64
 		var log logBook
 		cut := make(chan error)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // This file gives callers a route or a link, or explains why there is none.

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/multistream"
+	"coordd.dev/internal/rpc/multistream"
 )
 
 // Sessions on a connection are multiplexed over one gRPC stream. This allows their messages to be

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // A program that stops must withdraw its receives and requeue its jobs. Otherwise the cluster delivers elements to it

@@ -13,7 +13,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft/hrafttest"
 )

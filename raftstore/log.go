@@ -9,7 +9,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
-	"coordd.dev/internal/telemetry"
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/raftstore/internal/latest"
 )
 

@@ -7,8 +7,8 @@ import (
 	"math"
 	"time"
 
-	"coordd.dev/internal/failpoint"
-	"coordd.dev/internal/telemetry"
+	"coordd.dev/internal/platform/failpoint"
+	"coordd.dev/internal/platform/telemetry"
 )
 
 // retryAfter is how long a leader pauses when an entry fails to commit. After the pause, it resumes

@@ -1,6 +1,6 @@
 package raftstore
 
-import "coordd.dev/internal/telemetry"
+import "coordd.dev/internal/platform/telemetry"
 
 // An Urgency determines how the Log treats a command under load.
 type Urgency uint8

@@ -12,14 +12,14 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/cmd/internal/cmdline/completion"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cmdline/completion"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // This file implements shell completion for arguments and flag values. The scripts from
-// internal/cmdline/completion run coordctl when the user presses TAB. Completion only reads from the
+// cmd/internal/cmdline/completion run coordctl when the user presses TAB. Completion only reads from the
 // cluster, and opens no session. On any error, it silently offers no candidates.
 
 const (
@@ -251,7 +251,7 @@ func sessionNames(ctx context.Context, n *app.Nodes, _ []string, _ string) (ids 
 	err = n.Call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewSessionServiceClient(conn).ListSessions(ctx, &coordv1.ListSessionsRequest{PageSize: maxCompletions})
 		for _, s := range r.GetSessions() {
-			ids = append(ids, describedName(humanize.SessionID(s.GetSessionId()), humanize.Client(s.GetSessionId(), s.GetWho(), "")))
+			ids = append(ids, describedName(display.SessionID(s.GetSessionId()), display.Client(s.GetSessionId(), s.GetWho(), "")))
 		}
 		if r.GetNextPageToken() != "" {
 			ids = nil

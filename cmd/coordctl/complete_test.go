@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/testenv"
 )
 

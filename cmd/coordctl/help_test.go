@@ -16,7 +16,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 var (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/testenv"
 )
 

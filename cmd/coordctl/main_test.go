@@ -23,7 +23,7 @@ import (
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/engine"
 )

@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"coordd.dev/cmd/internal/cmdline/manpage"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cmdline/manpage"
 )
 
 // manCommand returns the command that generates man pages for release packages. It is hidden, because

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"coordd.dev/internal/cmdline/manpage/manpagetest"
+	"coordd.dev/cmd/internal/cmdline/manpage/manpagetest"
 )
 
 func TestManualPages(t *testing.T) {

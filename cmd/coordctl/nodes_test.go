@@ -18,7 +18,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/clitest"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // If the endpoints belong to several clusters, each command refuses and names the clusters. With

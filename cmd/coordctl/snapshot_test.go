@@ -18,7 +18,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/clitest"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/testenv"
 )
 
@@ -74,7 +74,7 @@ func TestSnapshotOfSeveralClusters(t *testing.T) {
 func TestSaveWithoutLeader(t *testing.T) {
 	refuse := func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
 		st, err := status.New(codes.Unavailable, "SaveSnapshot: no leader is known at this node; try again, or use another node").
-			WithDetails(&errdetails.ErrorInfo{Domain: operror.Domain, Reason: "NO_LEADER"})
+			WithDetails(&errdetails.ErrorInfo{Domain: rpcerror.Domain, Reason: "NO_LEADER"})
 		if err != nil {
 			return err
 		}

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/internal/buildinfo"
 	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/platform/buildinfo"
 )
 
 // version is the version that this program reports. Build scripts may set it with -ldflags "-X

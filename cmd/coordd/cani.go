@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/internal/input"
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/platform/input"
 )
 
 const canIHelp = `Check whether a credentials file grants a permission to a principal, and show the deciding rule.

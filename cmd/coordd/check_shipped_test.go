@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/markdown"
 )

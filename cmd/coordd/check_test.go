@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv"
 )
 

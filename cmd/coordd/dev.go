@@ -18,8 +18,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coordd.dev/internal/display/shell"
 	"coordd.dev/internal/node"
-	"coordd.dev/internal/shell"
 )
 
 const (

@@ -15,11 +15,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"coordd.dev/internal/cmdline/completion"
-	"coordd.dev/internal/failpoint"
-	"coordd.dev/internal/logqueue"
+	"coordd.dev/cmd/internal/cmdline/completion"
 	"coordd.dev/internal/node"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/platform/failpoint"
+	"coordd.dev/internal/platform/logqueue"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 const (
@@ -58,7 +58,7 @@ func execute(signals <-chan os.Signal, args, environ []string, stdout, stderr io
 	ended := make(chan int, 1)
 	go func() {
 		cmd, err := root.ExecuteContextC(ctx)
-		if usage, ok := errors.AsType[*usageError](err); ok && operror.Strip(usage.err).Hint == "" {
+		if usage, ok := errors.AsType[*usageError](err); ok && rpcerror.Strip(usage.err).Hint == "" {
 			err = fmt.Errorf("%w; try %s --help", err, cmd.CommandPath())
 		}
 		ended <- exitCode(err, stderr)
@@ -120,7 +120,7 @@ cluster and stores its data in ./coordd-data. To try a three-node cluster, run "
 	root.SuggestionsMinimumDistance = suggestionDistance
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if name, unknown := strings.CutPrefix(err.Error(), "unknown flag: --"); unknown {
-			err = &operror.Error{Cause: err, Hint: didYouMean("--", similarFlags(cmd.Flags(), name))}
+			err = &rpcerror.Error{Cause: err, Hint: didYouMean("--", similarFlags(cmd.Flags(), name))}
 		}
 		return &usageError{err}
 	})
@@ -135,7 +135,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 	if cmd.HasSubCommands() {
-		return &usageError{operror.New("", fmt.Sprintf("unknown command %q", args[0]), didYouMean(cmd.CommandPath()+" ", cmd.SuggestionsFor(args[0])))}
+		return &usageError{rpcerror.New("", fmt.Sprintf("unknown command %q", args[0]), didYouMean(cmd.CommandPath()+" ", cmd.SuggestionsFor(args[0])))}
 	}
 	return &usageError{fmt.Errorf("%s takes no arguments, but got %q", cmd.Name(), args[0])}
 }

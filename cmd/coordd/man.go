@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"coordd.dev/internal/cmdline/manpage"
+	"coordd.dev/cmd/internal/cmdline/manpage"
 )
 
 // manCommand returns the command that generates man pages for release packages. It is hidden, because users read the

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"coordd.dev/internal/cmdline/manpage/manpagetest"
+	"coordd.dev/cmd/internal/cmdline/manpage/manpagetest"
 	"coordd.dev/internal/testenv"
 )
 

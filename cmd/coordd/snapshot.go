@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/internal/durable"
+	"coordd.dev/internal/display/shell"
 	"coordd.dev/internal/node"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/platform/durable"
 )
 
 const snapshotHelp = `Create a backup from the data directory of a stopped node.

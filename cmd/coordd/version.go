@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/internal/buildinfo"
+	"coordd.dev/internal/platform/buildinfo"
 )
 
 // version is the version that this program reports to users, other nodes and telemetry. Build scripts may set it with

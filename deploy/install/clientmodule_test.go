@@ -8,7 +8,7 @@ import (
 )
 
 // The client compiles and works with the minimum versions in the client-only module, and needs no other modules.
-// internal/clientmodule/doc.go explains how to change them.
+// cmd/internal/clientmodule/doc.go explains how to change them.
 func TestClientModuleMinimumVersions(t *testing.T) {
 	t.Parallel()
 	needFull(t)

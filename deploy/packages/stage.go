@@ -124,7 +124,7 @@ func (r *release) stageFiles(ctx context.Context, p platform) error {
 // their dependencies that go.mod names, whatever other modules of a workspace require.
 func (r *release) compile(ctx context.Context, p platform, dir string) error {
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false",
-		"-ldflags", "-s -w -X coordd.dev/internal/buildinfo.linked="+r.version, "-o", dir+string(filepath.Separator), "./cmd/coordd", "./cmd/coordctl")
+		"-ldflags", "-s -w -X coordd.dev/internal/platform/buildinfo.linked="+r.version, "-o", dir+string(filepath.Separator), "./cmd/coordd", "./cmd/coordctl")
 	cmd.Dir = r.root
 	cmd.Env = append(os.Environ(), "GOWORK=off", "CGO_ENABLED=0", "GOOS="+p.os, "GOARCH="+p.arch)
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -25,7 +25,7 @@ func buildTarball(_ context.Context, r *release, p platform) error {
 func buildClientModule(ctx context.Context, r *release) error {
 	dir := filepath.Join(r.work, "client-module")
 	cmd := exec.CommandContext(ctx, "go", "run", "-trimpath", "-buildvcs=false",
-		"-ldflags", "-X coordd.dev/internal/buildinfo.linked="+r.version, "./internal/clientmodule", dir)
+		"-ldflags", "-X coordd.dev/internal/platform/buildinfo.linked="+r.version, "./cmd/internal/clientmodule", dir)
 	cmd.Dir = r.root
 	cmd.Env = append(os.Environ(), "GOWORK=off")
 	if out, err := cmd.CombinedOutput(); err != nil {

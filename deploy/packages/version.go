@@ -21,7 +21,7 @@ import (
 
 const (
 	modulePath  = "coordd.dev"
-	releaseFile = "internal/buildinfo/release.txt" // names the latest release
+	releaseFile = "internal/platform/buildinfo/release.txt" // names the latest release
 )
 
 // A commit describes the sources.

@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coordd.dev/internal/durable"
+	"coordd.dev/internal/platform/durable"
 )
 
 const (

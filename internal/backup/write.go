@@ -10,7 +10,7 @@ import (
 	"io"
 	"os"
 
-	"coordd.dev/internal/durable"
+	"coordd.dev/internal/platform/durable"
 )
 
 // MaxFrame is the maximum length of a frame's content, in bytes. A Writer fills every frame except the last.

@@ -14,12 +14,12 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/node/console"
-	"coordd.dev/internal/node/gateway"
+	"coordd.dev/internal/frontend/console"
+	"coordd.dev/internal/frontend/gateway"
+	"coordd.dev/internal/platform/telemetry"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/capacity"
-	"coordd.dev/internal/telemetry"
 )
 
 // reservedAdminConnections keeps health checks and metrics working while clients use all of their file descriptors.

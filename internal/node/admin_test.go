@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/capacity"
-	"coordd.dev/internal/telemetry"
 	"coordd.dev/internal/testenv"
 )
 

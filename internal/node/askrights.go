@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/rights"
 )
@@ -70,5 +70,5 @@ func AskRightsOfToken(ctx context.Context, file, token, verb, resource string) (
 }
 
 func newRightsAnswer(r *rights.Rights, d rights.Decision) RightsAnswer {
-	return RightsAnswer{d.Allowed, humanize.Decision(d.Allowed, d.Reason, d.Rule, d.Line), r.Warnings()}
+	return RightsAnswer{d.Allowed, display.Decision(d.Allowed, d.Reason, d.Rule, d.Line), r.Warnings()}
 }

@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"coordd.dev/internal/backup"
-	"coordd.dev/internal/durable"
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/platform/durable"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore/hraft"
 )

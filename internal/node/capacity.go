@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/capacity"
-	"coordd.dev/internal/telemetry"
 )
 
 // capacityInterval is how often a node measures its free space.

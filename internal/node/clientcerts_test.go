@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 )
 
 // shortLifetime is that of client certificates that expire during a test.

@@ -4,11 +4,11 @@ import (
 	"net"
 	"net/http"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/clientport"
+	"coordd.dev/internal/platform/telemetry"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/capacity"
-	"coordd.dev/internal/telemetry"
 )
 
 // openClientPort serves the JSON API on the client port, and returns a listener for the port's gRPC

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/testenv"
 )
 

@@ -4,8 +4,8 @@ import (
 	"crypto/tls"
 	"net/http"
 
-	"coordd.dev/internal/node/console"
-	"coordd.dev/internal/node/gateway"
+	"coordd.dev/internal/frontend/console"
+	"coordd.dev/internal/frontend/gateway"
 )
 
 // newConsole returns this node's console, or nil if the console is disabled.

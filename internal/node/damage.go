@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"coordd.dev/internal/durable"
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/platform/durable"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/server"
-	"coordd.dev/internal/server/sleep"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
 )

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/server"
-	"coordd.dev/internal/server/sleep"
 	"coordd.dev/raftstore"
 )
 

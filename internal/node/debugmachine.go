@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coordd.dev/internal/diskspace"
+	"coordd.dev/internal/platform/diskspace"
 )
 
 // machineFacts describe a node's host. Facts that the operating system does not provide are omitted.

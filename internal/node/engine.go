@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"time"
 
+	"coordd.dev/internal/display/shell"
 	"coordd.dev/internal/node/peer"
-	"coordd.dev/internal/server/sleep"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	"coordd.dev/internal/node/etcdclient"
 	"coordd.dev/internal/node/peer"
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 )

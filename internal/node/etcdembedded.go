@@ -12,12 +12,12 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/display/shell"
 	"coordd.dev/internal/node/etcd"
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/replica"
-	"coordd.dev/internal/server/sleep"
-	"coordd.dev/internal/shell"
-	"coordd.dev/internal/telemetry"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 )

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore/etcdlog"
 	"coordd.dev/raftstore/etcdlog/etcdtest"

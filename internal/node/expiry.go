@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"time"
 
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/server/sleep"
-	"coordd.dev/internal/telemetry"
+	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/platform/telemetry"
+	"coordd.dev/internal/rpc/certs"
 )
 
 const (

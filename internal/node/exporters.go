@@ -18,7 +18,7 @@ import (
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
 )
 
 // This file selects exporters based on OpenTelemetry's environment variables. It does not use the autoexport

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
 	"coordd.dev/internal/server"
 )
 

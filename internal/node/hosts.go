@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"coordd.dev/internal/node/gateway"
+	"coordd.dev/internal/frontend/gateway"
 )
 
 // apiHosts returns the host names that JSON clients may use to reach this node on loopback. They include the

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.opentelemetry.io/otel/trace"
 
-	"coordd.dev/internal/logqueue"
+	"coordd.dev/internal/platform/logqueue"
 )
 
 // Logger returns a logger with the configured level and format. If c was loaded with [Config.Load], the level

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/rights"

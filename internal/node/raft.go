@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"coordd.dev/internal/node/peer"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"

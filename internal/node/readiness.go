@@ -11,11 +11,11 @@ import (
 	"time"
 	"unicode"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/display/shell"
 	"coordd.dev/internal/node/peer"
-	"coordd.dev/internal/server/sleep"
-	"coordd.dev/internal/shell"
-	"coordd.dev/internal/telemetry"
+	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/platform/telemetry"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/raftstore"
 )
 

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/node/redis"
+	"coordd.dev/internal/frontend/redis"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/capacity"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/oidc"
-	"coordd.dev/internal/telemetry"
 )
 
 // A node that cannot use a changed file continues with the previous content. It then accepts tokens that the operator

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"coordd.dev/internal/display/shell"
 	"coordd.dev/internal/node/peer"
-	"coordd.dev/internal/server/sleep"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 

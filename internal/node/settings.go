@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/net/http/httpproxy"
 
-	"coordd.dev/internal/input"
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/platform/input"
 )
 
 const envPrefix = "COORDD_"

@@ -12,10 +12,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/display/shell"
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/server/replica"
-	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
 )

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"coordd.dev/internal/diskspace"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/platform/diskspace"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/capacity"
 )
 
@@ -112,16 +112,16 @@ func (n *Node) checkRoom(size int64) error {
 			flag = "all nodes with a larger --etcd-quota-bytes"
 		}
 		if need := 3*mib + min(mib, logRoom>>20); quota > 0 && need > quota>>20 {
-			return operror.New("", fmt.Sprintf("etcd holds up to three copies of the state, so a backup of %d MiB needs a quota of %d MiB, but the current quota is %d MiB", mib, need, quota>>20),
+			return rpcerror.New("", fmt.Sprintf("etcd holds up to three copies of the state, so a backup of %d MiB needs a quota of %d MiB, but the current quota is %d MiB", mib, need, quota>>20),
 				fmt.Sprintf("start %s, or restore into a cluster with --engine raft", flag))
 		}
 		if left := max(0, stats.EtcdLimit-stats.EtcdUsed) >> 20; quota > 0 && 2*mib > left {
-			return operror.New("", fmt.Sprintf("a backup of %d MiB needs %d MiB in etcd, for the log and a snapshot, but only %d MiB are available to coordd", mib, 2*mib, left),
+			return rpcerror.New("", fmt.Sprintf("a backup of %d MiB needs %d MiB in etcd, for the log and a snapshot, but only %d MiB are available to coordd", mib, 2*mib, left),
 				"delete the keys of any previous cluster and wait for etcd to compact its history, or start "+flag)
 		}
 	}
 	if available, total := diskSpace(n.cfg.DataDir); total > 0 && !n.cfg.usesExternalEtcd() && 2*mib > available>>20 {
-		return operror.New("", fmt.Sprintf("a backup of %d MiB needs %d MiB on each node, for the log and a snapshot, but the disk of %s has %d MiB free", mib, 2*mib, n.cfg.Name, available>>20),
+		return rpcerror.New("", fmt.Sprintf("a backup of %d MiB needs %d MiB on each node, for the log and a snapshot, but the disk of %s has %d MiB free", mib, 2*mib, n.cfg.Name, available>>20),
 			"free up disk space on that node")
 	}
 	return nil

@@ -21,7 +21,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
-	"coordd.dev/internal/telemetry"
+	"coordd.dev/internal/platform/telemetry"
 )
 
 // flushTimeout limits the final export, so that an unresponsive collector cannot delay the shutdown.

@@ -20,7 +20,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/buildinfo"
+	"coordd.dev/internal/platform/buildinfo"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/otlp"
 )

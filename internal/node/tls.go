@@ -8,9 +8,9 @@ import (
 	"net"
 	"runtime"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/peer"
-	"coordd.dev/internal/telemetry"
+	"coordd.dev/internal/platform/telemetry"
+	"coordd.dev/internal/rpc/certs"
 )
 
 // A portTLS holds the TLS configurations of a node's ports. A port without a configuration uses plaintext.

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/server"
 )
 

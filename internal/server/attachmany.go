@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/multistream"
+	"coordd.dev/internal/rpc/multistream"
 	"coordd.dev/internal/server/protocol"
 )
 

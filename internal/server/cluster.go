@@ -13,11 +13,11 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 )
 

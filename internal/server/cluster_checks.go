@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/display/shell"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/membership"
-	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 )
 

@@ -22,7 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/node/gateway"
+	"coordd.dev/internal/frontend/gateway"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/raftstore"

@@ -25,7 +25,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"

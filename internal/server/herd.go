@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/failpoint"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/server/sleep"
 )
 
 // maxSpread limits how long the node delays a client's move to another node. The delay must fit within the node's

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // A reconnection is the period after a node's start in which the clients of a large fleet connect to it again.

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 	"coordd.dev/internal/testenv"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"

@@ -16,9 +16,9 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/replica"
-	"coordd.dev/internal/server/sleep"
 	"coordd.dev/internal/server/usage"
 	"coordd.dev/raftstore"
 )

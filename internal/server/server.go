@@ -22,6 +22,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/keys"
@@ -30,7 +31,6 @@ import (
 	"coordd.dev/internal/server/stream"
 	"coordd.dev/internal/server/usage"
 	"coordd.dev/internal/server/watchbuffer"
-	"coordd.dev/internal/telemetry"
 	"coordd.dev/raftstore"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"coordd.dev/internal/etcderr"
 	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/etcdlog/etcderr"
 )
 
 // errDeposed means that the "leader" key was deleted or belongs to another term.

@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"coordd.dev/internal/etcderr"
 	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/etcdlog/etcderr"
 )
 
 const (

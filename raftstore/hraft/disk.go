@@ -19,7 +19,7 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 
-	"coordd.dev/internal/durable"
+	"coordd.dev/internal/platform/durable"
 )
 
 // keptSnapshots is the number of snapshots on disk. A node starts only from the newest one. The

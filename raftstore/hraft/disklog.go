@@ -16,8 +16,8 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
-	"coordd.dev/internal/durable"
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/durable"
+	"coordd.dev/internal/platform/failpoint"
 )
 
 // A diskLog combines raft-wal's log with its endMark. Its errors either wrap ErrDamaged or come from

@@ -5,7 +5,7 @@ package hraft
 import (
 	"math"
 
-	"coordd.dev/internal/diskspace"
+	"coordd.dev/internal/platform/diskspace"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/internal/trigger"
 )

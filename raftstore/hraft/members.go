@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/raftstore"
 )
 

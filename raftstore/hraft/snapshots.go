@@ -15,8 +15,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"coordd.dev/internal/durable"
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/durable"
+	"coordd.dev/internal/platform/failpoint"
 )
 
 // A positionedStore is a snapshot store that exposes only the newest snapshot. The readers that it

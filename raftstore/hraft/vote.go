@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/failpoint"
 )
 
 // These are the keys under which raft stores its term and its vote.

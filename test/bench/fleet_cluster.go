@@ -21,7 +21,7 @@ import (
 	"go.uber.org/zap" //nolint:depguard // etcd's client takes no other logger
 
 	"coordd.dev/client"
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/test/bench/fleet"
 	"coordd.dev/test/bench/loop"

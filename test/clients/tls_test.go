@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )

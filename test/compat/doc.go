@@ -60,7 +60,7 @@
 //
 // When you make a release, add its heading to the changelog. It replaces the previous release in release_test.go, in
 // RELEASE in the Makefile, and in oldRelease in test/drill. List the code samples of its manual in samples_test.go,
-// and remove any exemptions. Update internal/buildinfo/release.txt and the versions in docs/upgrading.md. If its
+// and remove any exemptions. Update internal/platform/buildinfo/release.txt and the versions in docs/upgrading.md. If its
 // storage format has no recording yet, create one. Finally, record its state machine with
 // internal/core/machine/testdata/releases/record.sh.
 package compat

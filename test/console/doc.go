@@ -10,5 +10,5 @@
 // the tests are skipped. When $CI is set, they fail instead.
 //
 // A test also fails if a page sends a request to another host, opens a dialog, or logs an error or warning
-// to the browser console. Tests that need no browser are in internal/node/console.
+// to the browser console. Tests that need no browser are in internal/frontend/console.
 package console

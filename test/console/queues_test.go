@@ -22,7 +22,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
@@ -70,7 +70,7 @@ func (q *jobQueue) work(host string, run func(context.Context, *client.Delivery[
 func succeed(context.Context, *client.Delivery[string]) error { return nil }
 
 // diagnose finds the queue on the landing page, opens its page, and checks that it shows one problem.
-func (q *jobQueue) diagnose(b *tab, problem humanize.QueueProblem) {
+func (q *jobQueue) diagnose(b *tab, problem display.QueueProblem) {
 	b.t.Helper()
 	b.visit("/console/")
 	b.await("#objects tbody tr", q.name+" channel", string(problem))
@@ -133,7 +133,7 @@ func TestRepairStuckQueues(t *testing.T) {
 
 func repairWithoutWorkers(c *cluster, b *tab) {
 	q := c.newQueue("invoices", client.RetryPolicy{Backoff: time.Millisecond})
-	q.diagnose(b, humanize.NoWorkers)
+	q.diagnose(b, display.NoWorkers)
 	b.want("#facts", "Ready jobs 3", "Oldest job")
 	b.follow("#findings a", "ready jobs")
 	b.want("#jobs", q.valid...)
@@ -149,7 +149,7 @@ func repairBusyWorkers(c *cluster, b *tab) {
 		}
 		return ctx.Err()
 	})
-	q.diagnose(b, humanize.WorkersBusy)
+	q.diagnose(b, display.WorkersBusy)
 	b.follow("#findings a", "running jobs")
 	b.want("#jobs tbody tr", "hangs once", "running for", "worker-2")
 	b.follow("#jobs a", "hangs once")
@@ -168,7 +168,7 @@ func repairFailingJob(c *cluster, b *tab) {
 		}
 		return nil
 	})
-	q.diagnose(b, humanize.Failing)
+	q.diagnose(b, display.Failing)
 	b.await("#history", "failed")
 	b.want("#failure", "ago", "worker-3")
 	if got := eval[string](b, `() => document.querySelector("#failure .reason").innerText`); got != reason {
@@ -199,7 +199,7 @@ func repairDeadLetters(c *cluster, b *tab) {
 	b.visit("/console/queues")
 	b.await("#queues tr", q.name, "3 in rejected")
 	b.inspect("queues")
-	q.diagnose(b, humanize.DeadLetters)
+	q.diagnose(b, display.DeadLetters)
 	b.want("#dead-letters tr", "order 3", "the API key has expired")
 	fixed.Store(true)
 	b.follow("#findings a", "Send them back")

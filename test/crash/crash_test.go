@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/overlay"

@@ -1,4 +1,4 @@
-// Package crash kills busy nodes at the failpoints defined in internal/failpoint and restarts them.
+// Package crash kills busy nodes at the failpoints defined in internal/platform/failpoint and restarts them.
 // Each node must recover without intervention, and the cluster must not lose any acknowledged write.
 //
 //	go test ./test/crash                 some of the points

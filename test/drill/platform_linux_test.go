@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/server/oidc/oidctest"
 	"coordd.dev/internal/testenv"
 )

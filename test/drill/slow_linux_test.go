@@ -17,7 +17,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/test/bench/latency"
 	"coordd.dev/test/daemons"

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/jepsen-lite/history"
 	"coordd.dev/test/jepsen-lite/load"

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/test/jepsen-lite/history"
 	"coordd.dev/test/jepsen-lite/load"
 )

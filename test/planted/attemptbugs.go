@@ -8,13 +8,13 @@ func attemptBugs() []bug {
 			"client/pacer.go", "max(r.minVersion, core.VersionOfJobs)", "core.VersionOfJobs + 100",
 		}}},
 		{"jobs-no-backoff", "a failing worker retries jobs at full speed", drills, []edit{{
-			"internal/retry/worker.go", "min(interval, b.Max), time.Now()", "min(interval, time.Millisecond), time.Now()",
+			"internal/rpc/retry/worker.go", "min(interval, b.Max), time.Now()", "min(interval, time.Millisecond), time.Now()",
 		}}},
 		{"jobs-no-trust", "a healthy worker takes minutes to retry a few bad jobs", tests + "TestBackoffOfAHealthyWorker", []edit{{
-			"internal/retry/worker.go", "b.trust > 0", "false",
+			"internal/rpc/retry/worker.go", "b.trust > 0", "false",
 		}}},
 		{"jobs-blind-trust", "a worker that sees only retries uses them up in an outage", tests + "TestBackoffInAnOutageThatOneWorkerNoticesFirst", []edit{{
-			"internal/retry/worker.go", "b.trust -= secondAttemptCost", "b.trust -= 0",
+			"internal/rpc/retry/worker.go", "b.trust -= secondAttemptCost", "b.trust -= 0",
 		}}},
 		{"jobs-dead-host", "a job loses an attempt to each idle worker of a dead host", drills, []edit{{
 			"internal/core/machine/retries.go", "return m.version >= core.VersionOfJobs && lost", "return m.version < core.FirstVersion && lost",
@@ -27,7 +27,7 @@ func attemptBugs() []bug {
 			"client/delivery.go", "OverLimit: isOverLimit(reason)", "OverLimit: false",
 		}}},
 		{"jobs-starved-retries", "the failures of fresh jobs postpone all retries", tests + "TestSteadyArrivalsDoNotStarveRetries", []edit{{
-			"internal/retry/worker.go", "case attempt > 1:", "case attempt > 0:",
+			"internal/rpc/retry/worker.go", "case attempt > 1:", "case attempt > 0:",
 		}}},
 	}
 }

@@ -29,7 +29,7 @@ func redisBugs() []bug {
 			dir + "places.go", "	t.places[place] = now\n", "",
 		}}},
 		{"redis-watch-ignored", "EXEC changes a key that has changed since WATCH", "test/redis TestTransactionsWithRealRedis", []edit{{
-			"internal/node/redis/transaction.go", "	op.Match, op.Compare = keyop.MatchStamp, w.key.Value\n", "	op.Match = keyop.MatchOwner\n",
+			"internal/frontend/redis/transaction.go", "	op.Match, op.Compare = keyop.MatchStamp, w.key.Value\n", "	op.Match = keyop.MatchOwner\n",
 		}}},
 		{"redis-client-op", "any client may send ops on keys, in the name of any owner", inServer + "TestOnlyNodesMaySendKeyOps", []edit{{
 			"internal/server/admission/caller.go", "nodeKey, ownCallKey, authorizationKey", "nodeKey, authorizationKey",

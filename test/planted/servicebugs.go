@@ -21,7 +21,7 @@ func stopBugs() []bug {
 
 // workerBugs are in Chan.Work, and in the pauses that coordctl shares with it.
 func workerBugs() []bug {
-	const consumer, backoff, tests = "client/consumer.go", "internal/retry/worker.go", "client "
+	const consumer, backoff, tests = "client/consumer.go", "internal/rpc/retry/worker.go", "client "
 	return []bug{
 		{"worker-ends", "a worker ends when it has lost a job", tests + "TestWorkGoesOnAfterALoss", []edit{{
 			consumer, "		s.session.release(job.hold)\n", "		s.session.release(job.hold)\n		s.stop()\n",
@@ -57,7 +57,7 @@ func serviceBugs() []bug {
 			"internal/cli/run/cron_record.go", "		return r.since\n", "		return last.Tick\n",
 		}}},
 		{"service-log", "a log that nobody reads stops the work", "client TestStalledLoggerStopsNothing", []edit{{
-			"internal/logqueue/queue.go", "await(written, patience)", "await(written, 2*time.Hour)",
+			"internal/platform/logqueue/queue.go", "await(written, patience)", "await(written, 2*time.Hour)",
 		}}},
 		{"service-stall", "one slow sync ends the only node", "raftstore/hraft TestOnlyNodeOutlastsAStall", []edit{{
 			"raftstore/hraft/engine.go", "e.numVoters() >= 3", "e.numVoters() >= 0",
@@ -65,11 +65,11 @@ func serviceBugs() []bug {
 		{"service-telemetry", "a trailing comma in a variable of OpenTelemetry keeps a node from starting", "internal/node TestTelemetrySettings", []edit{{
 			"internal/node/telemetry.go", `logger.Warn("part of OTEL_RESOURCE_ATTRIBUTES is ignored; use key=value,key=value", "err", err)`, "return nil, err",
 		}}},
-		{"service-quoting", "a suggested command is quoted for Go", "internal/shell TestShellsPassTheNameOn", []edit{{
-			"internal/shell/shell.go", "	if IsWord(s) {\n		return s\n", "	if s != \"\" {\n		return fmt.Sprintf(\"%q\", s)\n",
+		{"service-quoting", "a suggested command is quoted for Go", "internal/display/shell TestShellsPassTheNameOn", []edit{{
+			"internal/display/shell/shell.go", "	if IsWord(s) {\n		return s\n", "	if s != \"\" {\n		return fmt.Sprintf(\"%q\", s)\n",
 		}}},
-		{"service-byte-order", "a byte order mark becomes part of the text", "internal/input TestText", []edit{{
-			"internal/input/text.go", "first[0] < 0xef", "first[0] <= 0xef",
+		{"service-byte-order", "a byte order mark becomes part of the text", "internal/platform/input TestText", []edit{{
+			"internal/platform/input/text.go", "first[0] < 0xef", "first[0] <= 0xef",
 		}}},
 	}
 }

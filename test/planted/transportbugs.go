@@ -12,7 +12,7 @@ func transportBugs() []bug {
 				"if t.link.status != nil && p.silentFor(t.link, slowAfter) { p.discard(t.link); t.link = p.connect(t) }\n"},
 		}},
 		{"fleet-unlimited-handshakes", "a node computes all TLS handshakes at once", clusterSimulation + " fleet", []edit{{
-			"internal/certs/handshaker.go", "h.free--", "",
+			"internal/rpc/certs/handshaker.go", "h.free--", "",
 		}}},
 		{"loop-ends-on-rotation", "a long-running call returns when its token is rotated or a permission is briefly missing", clusterSimulation + " shop", []edit{{
 			"client/loop.go", "	case l.mayReload(err):\n", "	case errors.Is(err, ErrForbidden):\n		return err\n",

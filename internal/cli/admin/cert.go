@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/input"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/platform/input"
+	"coordd.dev/internal/rpc/certs"
 )
 
 const (
@@ -145,10 +145,10 @@ func (c *certIssuer) validate(cmd *cobra.Command, names []string) error {
 	}
 	for _, name := range names {
 		if !isFileName(name) {
-			return app.UsageError(cmd, humanize.Quote(name)+" is invalid: use letters, digits and . _ - @")
+			return app.UsageError(cmd, display.Quote(name)+" is invalid: use letters, digits and . _ - @")
 		}
 		if _, port, err := net.SplitHostPort(name); err == nil && net.ParseIP(name) == nil {
-			return app.UsageError(cmd, humanize.Quote(name)+" is invalid: omit the port "+port)
+			return app.UsageError(cmd, display.Quote(name)+" is invalid: omit the port "+port)
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // debugTimeout is the default --timeout for debug, which has to collect many responses.
@@ -153,7 +153,7 @@ func shortCluster(nodes []nodeJSON) string {
 }
 
 func debugFailure(path string, err error) *app.Failure {
-	f := &app.Failure{Action: "debug " + humanize.Quote(path), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
+	f := &app.Failure{Action: "debug " + display.Quote(path), Reason: display.Sanitize(err.Error()), Code: app.ExitFailed}
 	if errors.Is(err, fs.ErrExist) {
 		f.Reason, f.Hint = "the file already exists", "choose another name"
 	}
@@ -162,7 +162,7 @@ func debugFailure(path string, err error) *app.Failure {
 
 // collect queries all nodes concurrently and fills the archive.
 func (c *debugCollector) collect(ctx context.Context, nodes []nodeJSON) (result debugJSON, err error) {
-	fmt.Fprintf(c.Stderr, "coordctl: collecting from %s, which may take up to %s\n", humanize.Plural(len(nodes), "node"), humanize.Duration(time.Duration(c.Timeout)))
+	fmt.Fprintf(c.Stderr, "coordctl: collecting from %s, which may take up to %s\n", display.Plural(len(nodes), "node"), display.Duration(time.Duration(c.Timeout)))
 	result = debugJSON{File: c.path, Nodes: make([]debugNodeJSON, len(nodes))}
 	var collecting sync.WaitGroup
 	for i := range nodes {
@@ -202,14 +202,14 @@ func allRefused(nodes []debugNodeJSON) (refused error) {
 func (c *debugCollector) showNode(v *debugNodeJSON) {
 	c.progress.Lock()
 	defer c.progress.Unlock()
-	text := humanize.Plural(v.Files, "file") + ", " + humanize.Size(v.Bytes)
+	text := display.Plural(v.Files, "file") + ", " + display.Size(v.Bytes)
 	switch {
 	case v.Files == 0:
 		text = v.Error
 	case v.Error != "":
 		text += ": " + v.Error
 	}
-	fmt.Fprintf(c.Stderr, "coordctl: %s: %s\n", humanize.Quote(v.Node), text)
+	fmt.Fprintf(c.Stderr, "coordctl: %s: %s\n", display.Quote(v.Node), text)
 }
 
 // report prints the location of the archive.
@@ -224,5 +224,5 @@ func (c *debugCollector) report(result debugJSON) error {
 		}
 	}
 	return c.PrintText(fmt.Sprintf("%s: %s, with complete data from %d of %s\nReview the archive before sharing it: tar -xzf %s\n",
-		humanize.QuoteFull(c.path), humanize.Size(result.Bytes), complete, humanize.Plural(len(result.Nodes), "node"), humanize.QuoteFull(c.path)))
+		display.QuoteFull(c.path), display.Size(result.Bytes), complete, display.Plural(len(result.Nodes), "node"), display.QuoteFull(c.path)))
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/durable"
+	"coordd.dev/internal/platform/durable"
 )
 
 // A debugArchive is a .tar.gz file. All its files are in one folder, so that it can be unpacked anywhere.

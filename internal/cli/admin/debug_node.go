@@ -15,7 +15,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const (
@@ -41,7 +41,7 @@ func (c *debugCollector) collectNode(ctx context.Context, v *nodeJSON) (result d
 	result.err = err
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		result.Error = "this node runs " + humanize.Quote(v.Version) + ", which cannot collect diagnostics; copy its log manually"
+		result.Error = "this node runs " + display.Quote(v.Version) + ", which cannot collect diagnostics; copy its log manually"
 	case err != nil:
 		result.Error = app.CallError("debug", target, err).Reason
 	}
@@ -90,7 +90,7 @@ func (c *debugCollector) receiveFiles(ctx context.Context, service coordv1.Clust
 		if err == nil && part.GetFile() == file {
 			data.Write(part.GetData())
 			if data.Len() > maxDebugFile {
-				return fmt.Errorf("the node sent more than %s in %s", humanize.Size(maxDebugFile), humanize.Quote(file))
+				return fmt.Errorf("the node sent more than %s in %s", display.Size(maxDebugFile), display.Quote(file))
 			}
 			continue
 		}

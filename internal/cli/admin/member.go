@@ -12,7 +12,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 func memberCommand(a *app.App) *cobra.Command {
@@ -69,7 +69,7 @@ func ListMembers(ctx context.Context, a *app.App, action string, names app.NameP
 func memberRows(t *app.Table, members []memberJSON) {
 	t.Row("MEMBER", "PEER", "VOTER", "LEADER", "NAME")
 	for _, m := range members {
-		t.Row(humanize.Quote(m.ID), m.Address, yesNo(m.Voter), yesNo(m.Leader), humanize.QuoteOrDash(m.Name))
+		t.Row(display.Quote(m.ID), m.Address, yesNo(m.Voter), yesNo(m.Leader), display.QuoteOrDash(m.Name))
 	}
 }
 
@@ -204,7 +204,7 @@ func findMember(ctx context.Context, a *app.App, action, name, replacement strin
 			}
 		}
 	}
-	m, err := findMemberByName(ctx, a, action+" "+humanize.Quote(name), name, replacement)
+	m, err := findMemberByName(ctx, a, action+" "+display.Quote(name), name, replacement)
 	return m.GetId(), m.GetPeerAddress(), err
 }
 
@@ -259,7 +259,7 @@ func surveyMembers(ctx context.Context, a *app.App) ([]nodeJSON, error) {
 func memberIDs(members []*coordv1.Member) string {
 	ids := make([]string, len(members))
 	for i, m := range members {
-		ids[i] = humanize.Quote(m.GetId())
+		ids[i] = display.Quote(m.GetId())
 	}
 	return strings.Join(ids, " and ")
 }

@@ -10,7 +10,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // memberPollInterval is how often coordctl asks whether a new node has caught up.
@@ -18,7 +18,7 @@ const memberPollInterval = 250 * time.Millisecond
 
 // addMember adds the node at address and waits for it to become a voter.
 func addMember(ctx context.Context, a *app.App, address string, wait time.Duration) error {
-	action := "member add " + humanize.Quote(address)
+	action := "member add " + display.Quote(address)
 	added, err := requestAdd(ctx, a, action, address, "")
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func awaitVote(ctx context.Context, a *app.App, action, id string, wait time.Dur
 				}
 			}
 			return &app.Failure{
-				Action: action, Reason: "the node was added but did not catch up within " + humanize.Duration(wait),
+				Action: action, Reason: "the node was added but did not catch up within " + display.Duration(wait),
 				Hint: "it will become a voter once it catches up, so check its log for progress", Code: app.ExitTimeout,
 			}
 		case <-ctx.Done():
@@ -111,7 +111,7 @@ func transferLeader(ctx context.Context, a *app.App, to []string) error {
 			return err
 		}
 		req.NodeId = id
-		action += " " + humanize.Quote(to[0])
+		action += " " + display.Quote(to[0])
 	}
 	var leader string
 	err := a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {

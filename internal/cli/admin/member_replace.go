@@ -9,9 +9,9 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/operror"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 // new one. If it finds neither, the arguments are wrong.
 func replaceMember(ctx context.Context, a *app.App, old, address string, wait time.Duration) error {
 	const command = "member replace"
-	action := command + " " + humanize.Quote(old)
+	action := command + " " + display.Quote(old)
 	if wait <= 0 {
 		return &app.Failure{Action: action, Reason: "-w is 0, but the new node must become a voter first", Hint: "omit -w", Code: app.ExitUsage}
 	}
@@ -75,7 +75,7 @@ func replaceMember(ctx context.Context, a *app.App, old, address string, wait ti
 // makes it vacate the address.
 func addReplacement(ctx context.Context, a *app.App, action, oldID, oldAddress, address string) (*coordv1.Member, error) {
 	added, err := requestAdd(ctx, a, action, address, "")
-	if err == nil || operror.Info(app.AsFailure(err).Err).GetMetadata()[memberKey] != oldID {
+	if err == nil || rpcerror.Info(app.AsFailure(err).Err).GetMetadata()[memberKey] != oldID {
 		return added, err
 	}
 	if _, err := requestAdd(ctx, a, action, oldAddress+replacedMark, oldID); err != nil {

@@ -16,8 +16,8 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/backup"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/durable"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/platform/durable"
 )
 
 func snapshotCommand(a *app.App) *cobra.Command {
@@ -79,14 +79,14 @@ func inspectBackup(a *app.App, name string, from io.Reader) error {
 		t.Row("SESSIONS OPEN", v.Wait+" after a restore")
 		t.Row("GREATEST TOKEN", v.Token)
 		t.Row("STATE HASH", v.Hash)
-		t.Row("COORDD", humanize.Quote(v.Version))
-		t.Row("SIZE", humanize.Size(v.Bytes))
+		t.Row("COORDD", display.Quote(v.Version))
+		t.Row("SIZE", display.Size(v.Bytes))
 	})
 }
 
 // verifyBackup is like backup.Inspect, but displays its progress.
 func verifyBackup(a *app.App, verb string, from io.Reader) (backup.Header, int64, error) {
-	p := a.NewProgress(verb, 0, humanize.Size)
+	p := a.NewProgress(verb, 0, display.Size)
 	defer p.End()
 	if file, ok := from.(*os.File); ok {
 		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
@@ -116,7 +116,7 @@ func newBackupJSON(name string, h backup.Header, size int64) backupJSON {
 	return backupJSON{
 		File:     name,
 		Bytes:    size,
-		Cluster:  humanize.Sanitize(h.Cluster),
+		Cluster:  display.Sanitize(h.Cluster),
 		Taken:    time.UnixMilli(h.TakenAt).UTC().Format(time.RFC3339),
 		Index:    strconv.FormatUint(h.Index, 10),
 		Term:     strconv.FormatUint(h.Term, 10),
@@ -124,19 +124,19 @@ func newBackupJSON(name string, h backup.Header, size int64) backupJSON {
 		Sessions: h.Sessions,
 		Wait:     time.Duration(h.LongestLease).String(),
 		Token:    strconv.FormatUint(h.GreatestToken, 10),
-		Hash:     humanize.Sanitize(h.StateHash),
+		Hash:     display.Sanitize(h.StateHash),
 		Version:  h.Version,
 	}
 }
 
 func (v backupJSON) String() string {
-	return fmt.Sprintf("%s of cluster %s at log index %s, taken %s, with %s", humanize.Size(v.Bytes), v.Cluster, v.Index, v.Taken,
-		humanize.Plural(int(v.Sessions), "session"))
+	return fmt.Sprintf("%s of cluster %s at log index %s, taken %s, with %s", display.Size(v.Bytes), v.Cluster, v.Index, v.Taken,
+		display.Plural(int(v.Sessions), "session"))
 }
 
 // readFailure converts an error from reading a backup into a Failure.
 func readFailure(verb, name string, err error) error {
-	f := &app.Failure{Action: "snapshot " + verb + " " + humanize.Quote(name), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
+	f := &app.Failure{Action: "snapshot " + verb + " " + display.Quote(name), Reason: display.Sanitize(err.Error()), Code: app.ExitFailed}
 	switch {
 	case errors.Is(err, backup.ErrDamaged):
 		f.Hint = "use another backup"
@@ -148,7 +148,7 @@ func readFailure(verb, name string, err error) error {
 
 // writeFailure converts an error from writing a backup into a Failure.
 func writeFailure(name string, err error) error {
-	f := &app.Failure{Action: "snapshot save " + humanize.Quote(name), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
+	f := &app.Failure{Action: "snapshot save " + display.Quote(name), Reason: display.Sanitize(err.Error()), Code: app.ExitFailed}
 	switch {
 	case errors.Is(err, durable.ErrNotRegular):
 		f.Hint = "name a regular file, such as a link's target, or pass - to write to standard output"
@@ -219,9 +219,9 @@ func saveToFile(ctx context.Context, a *app.App, req *coordv1.SaveSnapshotReques
 }
 
 func writeBackup(a *app.App, f *durable.File, path string, r io.Reader) error {
-	verifying := a.NewProgress("verifying", 0, humanize.Size)
+	verifying := a.NewProgress("verifying", 0, display.Size)
 	h, size, err := backup.Save(f, func(w io.Writer) (err error) {
-		verifying.Total, err = io.Copy(w, io.TeeReader(r, a.NewProgress("saving", 0, humanize.Size)))
+		verifying.Total, err = io.Copy(w, io.TeeReader(r, a.NewProgress("saving", 0, display.Size)))
 		return err
 	}, verifying)
 	verifying.End()
@@ -229,7 +229,7 @@ func writeBackup(a *app.App, f *durable.File, path string, r io.Reader) error {
 		return err
 	}
 	v := newBackupJSON(path, h, size)
-	fmt.Fprintf(a.Stderr, "coordctl: saved %s: %s\n", humanize.Quote(path), v)
+	fmt.Fprintf(a.Stderr, "coordctl: saved %s: %s\n", display.Quote(path), v)
 	if a.Output == app.FormatJSON {
 		return a.PrintResult(v, nil)
 	}
@@ -255,7 +255,7 @@ func receiveBackup(ctx context.Context, a *app.App, req *coordv1.SaveSnapshotReq
 			return writeFailure(path, err)
 		}
 	}
-	err := a.WithNodes(func(n *app.Nodes) error { return n.Stream(ctx, "snapshot save "+humanize.Quote(path), receive) })
+	err := a.WithNodes(func(n *app.Nodes) error { return n.Stream(ctx, "snapshot save "+display.Quote(path), receive) })
 	if f, ok := errors.AsType[*app.Failure](err); ok && app.ReasonOf(f.Err) == coordv1.Reason_REASON_NO_LEADER {
 		f.Hint = "try again; if data directories were deleted, keep their nodes running and pass --stale; " +
 			"if a majority of nodes is permanently lost, back up a surviving node's data directory with coordd snapshot"

@@ -13,7 +13,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const (
@@ -122,7 +122,7 @@ func restoreFile(ctx context.Context, a *app.App, path string, gone bool) error 
 	if err != nil {
 		return readFailure("restore", path, err)
 	}
-	out, err := sendBackup(ctx, a, "snapshot restore "+humanize.Quote(path), f, size)
+	out, err := sendBackup(ctx, a, "snapshot restore "+display.Quote(path), f, size)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func restoreFile(ctx context.Context, a *app.App, path string, gone bool) error 
 		opens = "sessions can be opened in " + wait.Round(time.Millisecond).String()
 	}
 	fmt.Fprintf(a.Stderr, "coordctl: restored %s: %s\ncoordctl: %s ended; new fencing tokens are above %s; %s\n",
-		humanize.Quote(path), v.Backup, humanize.Plural(int(v.Sessions), "session"), v.Token, opens)
+		display.Quote(path), v.Backup, display.Plural(int(v.Sessions), "session"), v.Token, opens)
 	if a.Output == app.FormatJSON {
 		if err := a.PrintResult(v, nil); err != nil {
 			return err
@@ -180,7 +180,7 @@ func tryRestore(ctx context.Context, a *app.App, try *app.Attempt, f *io.Section
 	if err != nil {
 		return nil, err
 	}
-	progress := a.NewProgress("restoring", f.Size(), humanize.Size)
+	progress := a.NewProgress("restoring", f.Size(), display.Size)
 	defer progress.End()
 	var sent int64
 	for buf := make([]byte, restoreMessage); sent < f.Size(); {

@@ -12,7 +12,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 func statusCommand(a *app.App) *cobra.Command {

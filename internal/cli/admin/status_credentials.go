@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/certs"
 )
 
 type certificateJSON struct {
@@ -55,7 +55,7 @@ func issuerTable(t *app.Table, nodes []nodeJSON) {
 			if i.KeysAge != "" {
 				keys = "fetched " + i.KeysAge + " ago"
 			}
-			t.Row(v.label(), humanize.Quote(i.Name), keys, cmp.Or(humanize.Sanitize(i.Error), "-"))
+			t.Row(v.label(), display.Quote(i.Name), keys, cmp.Or(display.Sanitize(i.Error), "-"))
 		}
 	}
 }

@@ -8,8 +8,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // States of a cluster.
@@ -27,12 +27,12 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	leader, degraded := "", false
 	for i := range nodes {
 		v := &nodes[i]
-		warnings := humanize.NodeWarnings(v.label(), v.response)
+		warnings := display.NodeWarnings(v.label(), v.response)
 		degraded = degraded || v.isDown() || v.hasExpiredCertificate() || len(warnings) > 0
 		if v.Ready {
 			ready++
 		}
-		if v.Role == humanize.Leader {
+		if v.Role == display.Leader {
 			leader = v.label()
 		}
 		if v.member != nil {
@@ -54,12 +54,12 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	}
 	unfinished, affectsClients := unfinishedProcedures(nodes)
 	result.Problems, degraded = append(result.Problems, unfinished...), degraded || affectsClients
-	count := fmt.Sprintf("%d of %s", ready, humanize.Plural(max(members, ready), "node"))
+	count := fmt.Sprintf("%d of %s", ready, display.Plural(max(members, ready), "node"))
 	spare := working - (voters/2 + 1) // number of further voter failures that the cluster can tolerate
 	switch {
 	case ready == 0 && voters > 0 && answering < voters/2+1:
 		result.State = stateDown
-		result.Summary = fmt.Sprintf("the cluster needs %d of its %s, but %d %s responding", voters/2+1, humanize.Plural(voters, "voter"), answering, app.IsAre(answering))
+		result.Summary = fmt.Sprintf("the cluster needs %d of its %s, but %d %s responding", voters/2+1, display.Plural(voters, "voter"), answering, app.IsAre(answering))
 		result.Problems = append(result.Problems, `member replace needs a majority: if most nodes have lost their data, see "Recover from quorum loss" in docs/recovery.md`)
 	case ready == 0:
 		result.State, result.Summary = stateDown, "no node is ready"
@@ -102,7 +102,7 @@ func leads(leader string) string {
 }
 
 // label returns a node's name, falling back to its ID and then its endpoint.
-func (v *nodeJSON) label() string { return humanize.Quote(cmp.Or(v.Node, v.NodeID, v.Endpoint)) }
+func (v *nodeJSON) label() string { return display.Quote(cmp.Or(v.Node, v.NodeID, v.Endpoint)) }
 
 // problem returns what is wrong with a node and what to do, or "".
 func (v *nodeJSON) problem() string {
@@ -113,10 +113,10 @@ func (v *nodeJSON) problem() string {
 		return v.Endpoint + " does not point to a cluster member: check the endpoints, or start coordd there"
 	case v.response == nil && v.heardByLeader:
 		return fmt.Sprintf("%s is up, but this machine cannot reach it (%s heard from it %s ago): check the network, the node's --advertise-client and your connection flags",
-			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
+			v.label(), display.Quote(v.HeardBy), v.HeardAgo)
 	case v.response == nil && v.HeardAgo != "":
 		return fmt.Sprintf("%s is not responding, although %s heard from it %s ago: check that coordd is running there and is reachable from this machine",
-			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
+			v.label(), display.Quote(v.HeardBy), v.HeardAgo)
 	case v.response == nil:
 		return fmt.Sprintf("%s is not responding: start coordd there, and check its log if it exits. If its data is lost, run: coordctl member replace %s NEW-PEER-ADDRESS",
 			v.label(), shell.Operand(v.NodeID))
@@ -133,8 +133,8 @@ func (v *nodeJSON) problem() string {
 // versionsOf returns the versions that the nodes run.
 func versionsOf(nodes []nodeJSON) (versions []string) {
 	for _, v := range nodes {
-		if v.response != nil && !slices.Contains(versions, humanize.Quote(v.Version)) {
-			versions = append(versions, humanize.Quote(v.Version))
+		if v.response != nil && !slices.Contains(versions, display.Quote(v.Version)) {
+			versions = append(versions, display.Quote(v.Version))
 		}
 	}
 	slices.Sort(versions)
@@ -152,7 +152,7 @@ func (s *statusJSON) text() string {
 		b.WriteString("  " + p + "\n")
 	}
 	for _, w := range s.Warnings {
-		b.WriteString("  " + humanize.Sanitize(w) + "\n")
+		b.WriteString("  " + display.Sanitize(w) + "\n")
 	}
 	return b.String()
 }
@@ -167,7 +167,7 @@ func statusTables(t *app.Table, nodes []nodeJSON) {
 			t.Row(v.label(), "-", "-", "-", "-", "-", cmp.Or(v.Endpoint, "-"), v.readyText())
 			continue
 		}
-		t.Row(v.label(), v.Role, fmt.Sprint(v.Sessions), fmt.Sprint(v.Holds), fmt.Sprint(v.Waiters), humanize.Quote(v.Version), v.Endpoint, v.readyText())
+		t.Row(v.label(), v.Role, fmt.Sprint(v.Sessions), fmt.Sprint(v.Holds), fmt.Sprint(v.Waiters), display.Quote(v.Version), v.Endpoint, v.readyText())
 	}
 	logTable(t, nodes)
 	issuerTable(t, nodes)
@@ -201,12 +201,12 @@ func logTable(t *app.Table, nodes []nodeJSON) {
 		}
 		cells := append([]string{v.label()}, memberCells(v.NodeID, v.member)...)
 		if v.Log == nil {
-			cells = append(cells, humanize.QuoteOrDash(v.Engine), cmp.Or(v.Term, "-"), cmp.Or(v.Applied, "-"), "-", "-", "-", "-")
+			cells = append(cells, display.QuoteOrDash(v.Engine), cmp.Or(v.Term, "-"), cmp.Or(v.Applied, "-"), "-", "-", "-", "-")
 		} else {
-			cells = append(cells, v.Engine, v.Term, v.Applied, v.Log.Behind, v.Log.First+"-"+v.Log.Last, v.Log.Snapshot, humanize.Size(v.Log.Bytes))
+			cells = append(cells, v.Engine, v.Term, v.Applied, v.Log.Behind, v.Log.First+"-"+v.Log.Last, v.Log.Snapshot, display.Size(v.Log.Bytes))
 		}
 		if onEtcd && v.Log != nil {
-			cells = append(cells, humanize.QuoteOrDash(v.Log.EtcdLeader), humanize.QuoteOrDash(v.Log.EtcdMember), v.Log.etcdSpace())
+			cells = append(cells, display.QuoteOrDash(v.Log.EtcdLeader), display.QuoteOrDash(v.Log.EtcdMember), v.Log.etcdSpace())
 		}
 		t.Row(cells...)
 	}
@@ -214,9 +214,9 @@ func logTable(t *app.Table, nodes []nodeJSON) {
 
 func memberCells(id string, m *coordv1.Member) []string {
 	if m == nil {
-		return []string{humanize.QuoteOrDash(id), "-", "-"}
+		return []string{display.QuoteOrDash(id), "-", "-"}
 	}
-	return []string{humanize.Quote(id), m.GetPeerAddress(), yesNo(m.GetVoter())}
+	return []string{display.Quote(id), m.GetPeerAddress(), yesNo(m.GetVoter())}
 }
 
 // firstEndpoint returns the first of the endpoints that mergeEndpoints has joined.
@@ -230,7 +230,7 @@ func (l *logJSON) etcdSpace() string {
 	case l.EtcdUsed == 0:
 		return "-"
 	case l.EtcdQuota == 0:
-		return humanize.Size(l.EtcdUsed) + " (quota unknown)"
+		return display.Size(l.EtcdUsed) + " (quota unknown)"
 	}
-	return humanize.Size(l.EtcdUsed) + " of " + humanize.Size(l.EtcdQuota)
+	return display.Size(l.EtcdUsed) + " of " + display.Size(l.EtcdQuota)
 }

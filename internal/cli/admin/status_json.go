@@ -6,7 +6,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // statusJSON is the result of status.
@@ -29,7 +29,7 @@ type nodeJSON struct {
 	Etcd     string `json:"engine_cluster_id,omitempty"` // id of the etcd cluster that stores the log
 	Version  string `json:"version,omitempty"`
 	Engine   string `json:"engine,omitempty"`
-	Role     string `json:"role,omitempty"` // humanize.Leader or humanize.Follower, which includes non-voters
+	Role     string `json:"role,omitempty"` // display.Leader or display.Follower, which includes non-voters
 	Ready    bool   `json:"ready"`
 	NotReady string `json:"not_ready_reason,omitempty"`
 	Leader   string `json:"leader_address,omitempty"`
@@ -108,9 +108,9 @@ func (v *nodeJSON) fill(s *coordv1.StatusResponse) {
 	v.Etcd, v.RestoredFrom = s.GetEngineClusterId(), s.GetRestoredFrom()
 	v.Version, v.Engine = s.GetVersion(), s.GetEngine()
 	v.MachineVersion, v.LatestMachineVersion, v.ManualUpgrade = s.GetMachineVersion(), s.GetLatestMachineVersion(), s.GetManualUpgrade()
-	v.Role = humanize.Follower
+	v.Role = display.Follower
 	if s.GetLeading() {
-		v.Role = humanize.Leader
+		v.Role = display.Leader
 	}
 	v.Ready, v.NotReady, v.Leader = s.GetReady(), s.GetNotReadyReason(), s.GetLeaderAddress()
 	v.Term = strconv.FormatUint(s.GetTerm(), 10)

@@ -7,8 +7,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // unfinishedProcedures describes the changes that an operator has made on only some of the nodes. degraded is true
@@ -46,7 +46,7 @@ func accessDisagreement(nodes []nodeJSON) string {
 	var groups []string
 	for setting, names := range bySetting {
 		slices.Sort(names)
-		groups = append(groups, strings.Join(names, ", ")+": "+humanize.Sanitize(setting))
+		groups = append(groups, strings.Join(names, ", ")+": "+display.Sanitize(setting))
 	}
 	slices.Sort(groups)
 	return "the nodes disagree about access control (" + strings.Join(groups, "; ") + "): give every node the same credentials file and flags"
@@ -64,7 +64,7 @@ func bootstrapProblems(nodes []nodeJSON) (problems []string) {
 	for _, v := range nodes {
 		if v.member != nil && len(peers) > 1 && v.response.GetBootstrapsAlone() {
 			problems = append(problems, fmt.Sprintf("%s would bootstrap a second cluster if it lost its data: "+
-				"while all nodes are ready, restart it with --join %s and without --bootstrap-expect", v.label(), humanize.Sanitize(shell.Quote(strings.Join(peers, ",")))))
+				"while all nodes are ready, restart it with --join %s and without --bootstrap-expect", v.label(), display.Sanitize(shell.Quote(strings.Join(peers, ",")))))
 		}
 	}
 	return problems

@@ -16,8 +16,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // memberWait is the timeout for a member that was discovered through another node. Its address may be
@@ -262,11 +262,11 @@ func combineMember(m *coordv1.Member, cluster string, answers []nodeJSON) knownM
 			known.Name = cmp.Or(known.Name, other.GetName())
 			known.ClientAddress = cmp.Or(known.ClientAddress, other.GetClientAddress())
 			if ago := other.GetHeardAgo(); !leaderKnows && ago != nil && (known.HeardAgo == nil || ago.AsDuration() < known.HeardAgo.AsDuration()) {
-				known.HeardAgo, known.heardBy, known.byLeader = ago, v.Node, v.Role == humanize.Leader
+				known.HeardAgo, known.heardBy, known.byLeader = ago, v.Node, v.Role == display.Leader
 			}
 		}
 		hears := func(m *coordv1.Member) bool { return m.GetHeardAgo() != nil }
-		leaderKnows = leaderKnows || v.Cluster == cluster && v.Role == humanize.Leader && slices.ContainsFunc(v.response.GetMembers(), hears)
+		leaderKnows = leaderKnows || v.Cluster == cluster && v.Role == display.Leader && slices.ContainsFunc(v.response.GetMembers(), hears)
 	}
 	return known
 }
@@ -282,7 +282,7 @@ func (v *nodeJSON) fillSilent(m knownMember) {
 	v.member = m.Member
 	v.Node, v.NodeID = m.GetName(), m.GetId()
 	if m.HeardAgo != nil {
-		v.HeardAgo, v.HeardBy = humanize.Duration(m.GetHeardAgo().AsDuration()), m.heardBy
+		v.HeardAgo, v.HeardBy = display.Duration(m.GetHeardAgo().AsDuration()), m.heardBy
 		v.heardByLeader = m.byLeader && !v.isRefused()
 	}
 }

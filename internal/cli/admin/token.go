@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/durable"
+	"coordd.dev/internal/platform/durable"
 )
 
 // tokenBytes is the number of random bytes in a token.

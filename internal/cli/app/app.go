@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/logqueue"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/platform/logqueue"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // An App holds the standard streams, environment and global flags of one coordctl invocation.
@@ -104,7 +104,7 @@ func (a *App) Log() io.Writer {
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // not signal.Ignore, which child processes would inherit
 		}
 		a.log = logqueue.NewWriter(a.Stderr, func(w io.Writer, n int64) error {
-			_, err := fmt.Fprintf(w, "coordctl: %s dropped because standard error was not accepting writes\n", humanize.Plural(int(n), "message"))
+			_, err := fmt.Fprintf(w, "coordctl: %s dropped because standard error was not accepting writes\n", display.Plural(int(n), "message"))
 			return err
 		})
 	})
@@ -122,9 +122,9 @@ func (a *App) prepare(cmd *cobra.Command, _ []string) error {
 	case a.Output == FormatTable, a.Output == FormatJSON, wide && a.Output == FormatWide, graph && a.Output == FormatDot:
 		return a.prepareConnection(cmd)
 	case wide:
-		return UsageError(cmd, "unknown format -o "+humanize.Quote(a.Output)+": use table, wide or json")
+		return UsageError(cmd, "unknown format -o "+display.Quote(a.Output)+": use table, wide or json")
 	}
-	return UsageError(cmd, "unknown format -o "+humanize.Quote(a.Output)+": use table or json")
+	return UsageError(cmd, "unknown format -o "+display.Quote(a.Output)+": use table or json")
 }
 
 // isCompletion reports whether cmd prints a completion script or completion candidates.

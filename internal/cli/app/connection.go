@@ -14,11 +14,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/input"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/platform/input"
+	"coordd.dev/internal/rpc/certs"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 const defaultEndpoint = endpoint.Default
@@ -40,7 +40,7 @@ func (a *App) Targets() ([]string, error) {
 	}
 	for i, target := range targets {
 		invalid := func(reason, hint string) error {
-			return &Failure{Action: from + ": " + humanize.Quote(target) + " " + reason, Hint: hint, Code: ExitUsage}
+			return &Failure{Action: from + ": " + display.Quote(target) + " " + reason, Hint: hint, Code: ExitUsage}
 		}
 		switch scheme, address := cutScheme(target); {
 		case scheme == "https" && !a.UsesTLS():
@@ -121,7 +121,7 @@ func (a *App) loadTLS(cmd *cobra.Command) error {
 	s, env := &a.tls, endpoint.ReadEnvironment(a.Getenv)
 	s.cluster = cmp.Or(s.cluster, env.Cluster)
 	if _, err := endpoint.ParseCluster(s.cluster); err != nil {
-		return UsageError(cmd, "--cluster "+humanize.Quote(s.cluster)+": "+err.Error())
+		return UsageError(cmd, "--cluster "+display.Quote(s.cluster)+": "+err.Error())
 	}
 	s.files.CA = cmp.Or(s.files.CA, env.CertFiles.CA)
 	s.files.Cert = cmp.Or(s.files.Cert, env.CertFiles.Cert)

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/certs"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // closedHint is the hint for a connection that was closed without a response. The cause might be a node

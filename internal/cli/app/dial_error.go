@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/certs"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // DialError converts an error from [client.Dial] into a Failure. The message lists each node that was
@@ -22,7 +22,7 @@ func DialError(action string, targets []string, err error, limit time.Duration, 
 	switch {
 	case !errors.Is(err, client.ErrUnavailable):
 	case dial != nil && dial.Err == nil:
-		f.Action, f.Reason = "no coordd at "+strings.Join(targets, ","), "no response within "+humanize.Duration(limit)
+		f.Action, f.Reason = "no coordd at "+strings.Join(targets, ","), "no response within "+display.Duration(limit)
 		f.Hint, f.Unreachable = StartClusterHint, true
 	case dial != nil && dial.Refused:
 		if f.Reason = DialReason(err); errors.Is(err, client.ErrNoLeader) {
@@ -52,5 +52,5 @@ func DialReason(err error) string {
 	case errors.Is(err, client.ErrNoLeader):
 		return "no leader is responding"
 	}
-	return operror.Strip(dial.Err).Error()
+	return rpcerror.Strip(dial.Err).Error()
 }

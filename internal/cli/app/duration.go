@@ -8,7 +8,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
 )
 
 // A Duration is a flag value that accepts the syntax of [input.ParseDuration] or, like flock(1), a

@@ -6,16 +6,16 @@ import (
 
 	"pgregory.net/rapid"
 
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
-// Flags accept what humanize.Duration prints.
+// Flags accept what display.Duration prints.
 func TestFormatDurationParses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := time.Duration(rapid.Int64Range(0, int64(9000*time.Hour)).Draw(t, "d"))
-		got, err := ParseDuration(humanize.Duration(d))
+		got, err := ParseDuration(display.Duration(d))
 		if err != nil || got > d {
-			t.Fatalf("%v is formatted as %s, which parses as %v, %v", d, humanize.Duration(d), got, err)
+			t.Fatalf("%v is formatted as %s, which parses as %v, %v", d, display.Duration(d), got, err)
 		}
 	})
 }

@@ -8,9 +8,9 @@ import (
 	"strconv"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // Exit codes. The first group is for subcommands that only call the cluster. Subcommands that run a
@@ -65,18 +65,18 @@ func Explain(err error) (reason, hint string) {
 	if errors.Is(err, errors.ErrUnsupported) {
 		return NotUpgraded, UpgradeHint
 	}
-	e := operror.Strip(err)
+	e := rpcerror.Strip(err)
 	switch e.Cause.(type) { //nolint:errorlint // looking through a wrapper would drop its text
 	case *client.BusyError, *client.MismatchError:
-		e = operror.Strip(errors.Unwrap(e.Cause))
+		e = rpcerror.Strip(errors.Unwrap(e.Cause))
 	}
 	if errors.Is(err, client.ErrForbidden) && e.Hint == "" {
 		e.Hint = AskAdminHint
-		if why, ok := errors.AsType[*operror.Error](e.Cause); ok { // the details go last, because scripts match the text before them
+		if why, ok := errors.AsType[*rpcerror.Error](e.Cause); ok { // the details go last, because scripts match the text before them
 			e.Cause, e.Hint = client.ErrForbidden, AskAdminHint+": "+why.Error()
 		}
 	}
-	return humanize.Sanitize(e.Cause.Error()), humanize.Sanitize(e.Hint)
+	return display.Sanitize(e.Cause.Error()), display.Sanitize(e.Hint)
 }
 
 func (f *Failure) Error() string {

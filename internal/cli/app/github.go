@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/input"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/platform/input"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // A Resource is something that "coordctl get" can list: an object kind, sessions or members.
@@ -55,9 +55,9 @@ func ParseResource(word string) (Resource, error) {
 		known = append(known, t.Name, t.Plural)
 	}
 	if similar := Nearest(strings.ToLower(word), known); word != "" && len(similar) > 0 {
-		return Resource{}, operror.New("", "unknown kind "+humanize.Quote(word), didYouMean("", similar[:1]))
+		return Resource{}, rpcerror.New("", "unknown kind "+display.Quote(word), didYouMean("", similar[:1]))
 	}
-	return Resource{}, fmt.Errorf("unknown kind %s: use %s", humanize.Quote(word), joinPlurals(Resources()))
+	return Resource{}, fmt.Errorf("unknown kind %s: use %s", display.Quote(word), joinPlurals(Resources()))
 }
 
 // ParseResources parses a comma-separated list of resources. Sessions and members use their own table

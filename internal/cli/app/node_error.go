@@ -10,10 +10,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/certs"
+	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // CallError converts the error from a direct node call into a Failure with the appropriate exit code.
@@ -25,7 +25,7 @@ func CallError(action, targets string, err error) *Failure {
 		return &Failure{Action: action, Reason: "the node at " + targets + " " + err.Error(), Hint: "specify an existing member in --endpoints", Code: ExitUnavailable}
 	}
 	f := &Failure{Action: action, Code: ExitFailed, Err: err}
-	f.Reason, f.Hint = Explain(operror.FromStatus(err))
+	f.Reason, f.Hint = Explain(rpcerror.FromStatus(err))
 	switch ReasonOf(err) {
 	case coordv1.Reason_REASON_INVALID, coordv1.Reason_REASON_NOT_YOURS, coordv1.Reason_REASON_LIMIT,
 		coordv1.Reason_REASON_OLD_EPOCH, coordv1.Reason_REASON_GAP, coordv1.Reason_REASON_MISMATCH, coordv1.Reason_REASON_CALL_OVER,
@@ -56,7 +56,7 @@ func (f *Failure) explainTransport(targets string) {
 	switch s := status.Convert(f.Err); s.Code() {
 	case codes.Unavailable:
 		f.Action, f.Code, f.Unreachable = "no coordd at "+targets, ExitUnavailable, true
-		f.Reason, f.Hint = humanize.Sanitize(transportReason(s.Message())), connectionHint(certs.ParseFault(s.Message()))
+		f.Reason, f.Hint = display.Sanitize(transportReason(s.Message())), connectionHint(certs.ParseFault(s.Message()))
 		if f.Hint == StartClusterHint && !strings.Contains(s.Message(), "connection refused") { // something may be listening
 			f.Hint = endpoint.CheckNodesHint
 		}
@@ -180,5 +180,5 @@ func AnotherNodeMayHelp(err error) bool {
 // ReasonOf returns the reason why coordd rejected a call. If the error is not a rejection from coordd,
 // it returns REASON_UNSPECIFIED.
 func ReasonOf(err error) coordv1.Reason {
-	return coordv1.Reason(coordv1.Reason_value["REASON_"+operror.Info(err).GetReason()])
+	return coordv1.Reason(coordv1.Reason_value["REASON_"+rpcerror.Info(err).GetReason()])
 }

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // Nodes calls the cluster's endpoints directly, without a session. It connects on first use and reuses

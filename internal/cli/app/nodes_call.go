@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // retryInterval is how long [Nodes.Retry] waits before trying the nodes again.

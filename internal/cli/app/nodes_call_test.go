@@ -19,12 +19,12 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/clitest"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 func rejection(reason string) error {
-	s, _ := status.New(codes.FailedPrecondition, reason).WithDetails(&errdetails.ErrorInfo{Domain: operror.Domain, Reason: reason})
+	s, _ := status.New(codes.FailedPrecondition, reason).WithDetails(&errdetails.ErrorInfo{Domain: rpcerror.Domain, Reason: reason})
 	return s.Err()
 }
 
@@ -32,7 +32,7 @@ func rejection(reason string) error {
 func TestFailover(t *testing.T) {
 	down := status.Error(codes.Unavailable, "Error while dialing: connection refused")
 	reset := status.Error(codes.Unavailable, "error reading from server: EOF")
-	s, _ := status.New(codes.Unavailable, "no key").WithDetails(&errdetails.ErrorInfo{Domain: operror.Domain, Reason: "OVERLOADED"})
+	s, _ := status.New(codes.Unavailable, "no key").WithDetails(&errdetails.ErrorInfo{Domain: rpcerror.Domain, Reason: "OVERLOADED"})
 	noKey, expired := s.Err(), rejection("UNAUTHENTICATED")
 	const timeout = 10 * time.Second
 	for _, c := range []struct {

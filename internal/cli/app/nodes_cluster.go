@@ -12,8 +12,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // selectCluster verifies, before the first call, that the endpoints belong to one cluster. If the user

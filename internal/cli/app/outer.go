@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // envOuterCluster tells a nested coordctl which cluster the outer one uses. Its value is the cluster
@@ -39,7 +39,7 @@ func (a *App) expectOuterCluster() error {
 func (a *App) otherClusterFailure() *Failure {
 	_, endpoints, _ := strings.Cut(a.Getenv(envOuterCluster), " ")
 	return &Failure{
-		Action: "wrong cluster", Reason: "the outer coordctl uses a different one, at " + humanize.Sanitize(endpoints), Code: ExitCoordctl,
+		Action: "wrong cluster", Reason: "the outer coordctl uses a different one, at " + display.Sanitize(endpoints), Code: ExitCoordctl,
 		Hint: "nested commands do not inherit flags, so set COORD_ENDPOINTS for both, or pass --endpoints to this one",
 	}
 }

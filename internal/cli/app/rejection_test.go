@@ -10,13 +10,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/testenv"
 )
 
 func TestRejectionFileGoesByTheReason(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	quota, err := status.New(codes.ResourceExhausted, "1 of 1 waits").WithDetails(&errdetails.ErrorInfo{Domain: operror.Domain, Reason: "LIMIT"})
+	quota, err := status.New(codes.ResourceExhausted, "1 of 1 waits").WithDetails(&errdetails.ErrorInfo{Domain: rpcerror.Domain, Reason: "LIMIT"})
 	testenv.Must(t, err)
 	for _, tt := range []struct {
 		failure  error

@@ -10,9 +10,9 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/operror"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/retry"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 const (
@@ -92,10 +92,10 @@ func PrintClientRetry(log io.Writer, r slog.Record) {
 	}
 	switch {
 	case errors.Is(err, client.ErrLimit):
-		fmt.Fprintln(log, "coordctl: waiting because a limit was reached: "+humanize.Sanitize(operror.Strip(err).Error()))
+		fmt.Fprintln(log, "coordctl: waiting because a limit was reached: "+display.Sanitize(rpcerror.Strip(err).Error()))
 	case errors.Is(err, retry.ErrNotWithdrawn):
 		fmt.Fprintf(log, "coordctl: %s; %s\n", err, r.Message)
 	case call != "" && err != nil && !errors.Is(err, client.ErrLost):
-		printRetry(log, humanize.Sanitize(call), err)
+		printRetry(log, display.Sanitize(call), err)
 	}
 }

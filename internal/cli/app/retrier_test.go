@@ -15,7 +15,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/clitest"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 )
 
 func TestRetrier(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // maxRouteTargets limits how many targets [Nodes.Discover] collects. A call's timeout is divided among

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // WithSession runs f with a new session and closes the session afterwards. It is intended for

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // ListShards returns all elections under the shard set's prefix. The result may include elections that
@@ -35,16 +35,16 @@ type ShardSetJSON struct {
 
 // ShardMemberJSON describes a client participating in a shard set.
 type ShardMemberJSON struct {
-	Value     string             `json:"value"`
-	Role      humanize.ShardRole `json:"role"`
-	Session   string             `json:"session_id"`
-	Who       string             `json:"who"`
-	MayBeDead bool               `json:"may_be_dead,omitempty"`
-	Shards    []int              `json:"shards"`
+	Value     string            `json:"value"`
+	Role      display.ShardRole `json:"role"`
+	Session   string            `json:"session_id"`
+	Who       string            `json:"who"`
+	MayBeDead bool              `json:"may_be_dead,omitempty"`
+	Shards    []int             `json:"shards"`
 }
 
 // NewShardSetJSON converts s to its JSON representation.
-func NewShardSetJSON(s *humanize.ShardSet) *ShardSetJSON {
+func NewShardSetJSON(s *display.ShardSet) *ShardSetJSON {
 	list := func(shards []int) []int {
 		if s.OwnersHidden {
 			return nil
@@ -56,7 +56,7 @@ func NewShardSetJSON(s *humanize.ShardSet) *ShardSetJSON {
 		v.Workers, v.Standbys = &s.Workers, &s.Standbys
 	}
 	for _, m := range s.Members {
-		v.Members = append(v.Members, ShardMemberJSON{m.Value, m.Role, humanize.SessionID(m.Party.GetSessionId()), m.Client(), humanize.MayBeDead(m.Party), list(m.Shards)})
+		v.Members = append(v.Members, ShardMemberJSON{m.Value, m.Role, display.SessionID(m.Party.GetSessionId()), m.Client(), display.MayBeDead(m.Party), list(m.Shards)})
 	}
 	return v
 }

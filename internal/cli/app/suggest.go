@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
 )
 
 // didYouMean formats a "did you mean" hint, prepending prefix to each word.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // Maximum table cell widths, in characters. They do not apply with -o wide.
@@ -33,7 +33,7 @@ func (t *Table) Row(cells ...string) {
 // ShortenName truncates an object name to fit a table cell, except with -o wide. It elides the middle
 // because similar names usually differ at the end.
 func (a *App) ShortenName(name string) string {
-	s := humanize.QuoteFull(name)
+	s := display.QuoteFull(name)
 	runes := []rune(s)
 	if a.Output == FormatWide || len(runes) <= MaxNameWidth {
 		return s
@@ -45,7 +45,7 @@ func (a *App) ShortenName(name string) string {
 // ShortenText sanitizes client-supplied text, such as a note, for a table cell. It also truncates the
 // text, except with -o wide.
 func (a *App) ShortenText(text string) string {
-	s := humanize.Sanitize(text)
+	s := display.Sanitize(text)
 	runes := []rune(s)
 	switch {
 	case s == "":

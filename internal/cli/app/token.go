@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
+	"coordd.dev/internal/rpc/endpoint"
 )
 
 // UsesToken reports whether calls carry a token.

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/operror"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // UsageError returns a Failure that reports invalid usage of cmd.
@@ -40,7 +40,7 @@ func UnknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	f := UsageError(cmd, "unknown command "+humanize.Quote(args[0]))
+	f := UsageError(cmd, "unknown command "+display.Quote(args[0]))
 	cmd.SuggestionsMinimumDistance = max(1, len(args[0])/3)
 	var names []string
 	for _, sub := range cmd.Commands() {
@@ -57,7 +57,7 @@ func UnknownCommand(cmd *cobra.Command, args []string) error {
 // hint, the message does not refer the user to --help.
 func ArgError(cmd *cobra.Command, err error) *Failure {
 	f := UsageError(cmd, err.Error())
-	if e, ok := errors.AsType[*operror.Error](err); ok && e.Hint != "" {
+	if e, ok := errors.AsType[*rpcerror.Error](err); ok && e.Hint != "" {
 		f.Hint = ""
 	}
 	return f
@@ -110,10 +110,10 @@ func ArgRange(least, most int) cobra.PositionalArgs {
 		if least <= len(args) && len(args) <= most {
 			return nil
 		}
-		expected, got := humanize.Plural(most, "argument"), "none"
+		expected, got := display.Plural(most, "argument"), "none"
 		switch {
 		case len(args) < least && least < most:
-			expected = "at least " + humanize.Plural(least, "argument")
+			expected = "at least " + display.Plural(least, "argument")
 		case least < most:
 			expected = "at most " + expected
 		}
@@ -143,7 +143,7 @@ func KindAndNameArgs(likely string) cobra.PositionalArgs {
 			return f
 		}
 		name := shell.Operand(args[0])
-		f := UsageError(cmd, "missing KIND before the name "+humanize.Quote(args[0]))
+		f := UsageError(cmd, "missing KIND before the name "+display.Quote(args[0]))
 		f.Hint = "try `" + cmd.CommandPath() + " " + likely + " " + name + "`, or look up the kind with `coordctl get all " + name + "`"
 		return f
 	}

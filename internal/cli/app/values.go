@@ -5,7 +5,7 @@ import (
 	"encoding/base64"
 	"unicode/utf8"
 
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // BytesJSON represents bytes in JSON: as a string if they are valid UTF-8, and as base64 otherwise.
@@ -33,7 +33,7 @@ func (b BytesJSON) String() string {
 // KeyText formats a map key for display.
 func (a *App) KeyText(key []byte) string {
 	if len(key) == 0 {
-		return humanize.QuoteFull("")
+		return display.QuoteFull("")
 	}
 	return a.ShortenText(string(key))
 }
@@ -46,7 +46,7 @@ type DeadLetterJSON struct {
 }
 
 // ReasonText formats a dead letter's failure reason as one line, sanitized for terminal output.
-func ReasonText(reason string) string { return cmp.Or(humanize.OneLine(reason), "no reason was given") }
+func ReasonText(reason string) string { return cmp.Or(display.OneLine(reason), "no reason was given") }
 
 // IsAre returns "is" if n is 1, and "are" otherwise.
 func IsAre(n int) string {

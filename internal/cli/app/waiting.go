@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const (
@@ -23,7 +23,7 @@ func (a *App) TimeoutHint(limited bool) string {
 	if !a.TimeoutSet || limited {
 		return ""
 	}
-	d := humanize.Duration(time.Duration(a.Timeout))
+	d := display.Duration(time.Duration(a.Timeout))
 	return "; --timeout " + d + " only limits how long the cluster may take to respond (to stop waiting after " + d + ", use -w " + d + ")"
 }
 

@@ -16,7 +16,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // Limits on a workload. They reject only implausible values.
@@ -120,7 +120,7 @@ func (o *options) validate() error {
 		return fmt.Errorf("--sessions %d must not exceed --goroutines %d", o.sessions, o.goroutines)
 	}
 	if !core.ValidName(o.prefix) || len(o.prefix) > maxBenchPrefix {
-		return fmt.Errorf("--prefix %s is not a valid lock name prefix: use 1 to %d bytes of UTF-8 without control characters", humanize.Quote(o.prefix), maxBenchPrefix)
+		return fmt.Errorf("--prefix %s is not a valid lock name prefix: use 1 to %d bytes of UTF-8 without control characters", display.Quote(o.prefix), maxBenchPrefix)
 	}
 	return nil
 }
@@ -217,9 +217,9 @@ func checkLocks(ctx context.Context, a *app.App, sessions []*client.Client, name
 		case !failed:
 			return nil
 		case errors.Is(err, client.ErrBusy):
-			f.Reason, f.Hint = "another client is using the lock "+humanize.Quote(names[i]), "try again: the names change with each run"
+			f.Reason, f.Hint = "another client is using the lock "+display.Quote(names[i]), "try again: the names change with each run"
 		case errors.Is(err, client.ErrForbidden):
-			f.Reason = "no permission to acquire the lock " + humanize.Quote(names[i])
+			f.Reason = "no permission to acquire the lock " + display.Quote(names[i])
 			f.Hint = "choose other names with --prefix, or " + f.Hint
 		}
 		return f

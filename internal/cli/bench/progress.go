@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const (
@@ -61,5 +61,5 @@ func (o *options) progressText(elapsed time.Duration, rate float64, interrupted 
 	elapsed = min(elapsed, total)
 	full := int(benchBarSize * elapsed.Seconds() / total.Seconds()) // a product of durations could overflow
 	return fmt.Sprintf("[%s%s] %s of %s, %s locks per second", strings.Repeat("#", full), strings.Repeat("-", benchBarSize-full),
-		humanize.Duration(elapsed.Truncate(time.Second)), humanize.Duration(total), formatRate(rate))
+		display.Duration(elapsed.Truncate(time.Second)), display.Duration(total), formatRate(rate))
 }

@@ -12,7 +12,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A latencyTally is a histogram of Lock latencies, rounded to three significant digits. That matches the
@@ -128,13 +128,13 @@ func (r *loadResult) failure() error {
 	case r.violations > 0:
 		return &app.Failure{
 			Action: "LOCKS ARE NOT EXCLUSIVE",
-			Reason: "two goroutines held the same lock at the same time, or a fencing token did not increase (at least " + humanize.Plural(int(r.violations), "time") + ")",
+			Reason: "two goroutines held the same lock at the same time, or a fencing token did not increase (at least " + display.Plural(int(r.violations), "time") + ")",
 			Hint:   "do not rely on this cluster, and report this with the logs of all nodes",
 			Code:   app.ExitFailed,
 		}
 	case r.unanswered > 0:
 		return &app.Failure{
-			Action: benchAction, Reason: "no response to " + humanize.Plural(int(r.unanswered), "call"),
+			Action: benchAction, Reason: "no response to " + display.Plural(int(r.unanswered), "call"),
 			Hint: "to check the cluster, run: coordctl status", Code: app.ExitTimeout,
 		}
 	}
@@ -202,7 +202,7 @@ func printResult(a *app.App, r *loadResult) error {
 			passes, rate = "LOCAL PASSES", "PASSES A SECOND"
 		}
 		out.Row("LOAD", r.options.String())
-		out.Row(passes, strconv.FormatInt(t.passes, 10)+" in "+humanize.Duration(r.elapsed))
+		out.Row(passes, strconv.FormatInt(t.passes, 10)+" in "+display.Duration(r.elapsed))
 		out.Row(rate, formatRate(r.perSecond()))
 		if t.passes > 0 {
 			out.Row("LOCK P50", t.percentile(500).String())
@@ -238,14 +238,14 @@ func formatRate(perSecond float64) string {
 
 // String describes the load.
 func (o *options) String() string {
-	s := humanize.Plural(o.goroutines, "goroutine")
+	s := display.Plural(o.goroutines, "goroutine")
 	switch {
 	case o.oneLock:
 		s += " with one lock"
 	case o.goroutines > 1:
 		s += " with a lock each"
 	}
-	s += ", " + humanize.Plural(o.sessions, "session")
+	s += ", " + display.Plural(o.sessions, "session")
 	if o.delegation {
 		s += ", delegation"
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // Commands returns the commands of this package.
@@ -45,7 +45,7 @@ func (c *clientFlags) check(cmd *cobra.Command) error {
 	case principal && c.principal == "":
 		return errors.New("--principal is empty")
 	case host && err != nil:
-		return errors.New("--host " + humanize.Quote(c.host) + " is not an IP address")
+		return errors.New("--host " + display.Quote(c.host) + " is not an IP address")
 	}
 	return nil
 }
@@ -53,9 +53,9 @@ func (c *clientFlags) check(cmd *cobra.Command) error {
 // name describes the client for use in a message. See [clientFlags.flag] for the command-line form.
 func (c *clientFlags) name() string {
 	if c.host != "" {
-		return "host " + humanize.Quote(c.host)
+		return "host " + display.Quote(c.host)
 	}
-	return "principal " + humanize.Quote(c.principal)
+	return "principal " + display.Quote(c.principal)
 }
 
 func (c *clientFlags) flag() string {

@@ -11,7 +11,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const (
@@ -111,7 +111,7 @@ func (d *driver) plan(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	progress := d.NewProgress("counting", int64(len(d.parts)), humanize.Count)
+	progress := d.NewProgress("counting", int64(len(d.parts)), display.Count)
 	defer progress.End()
 	for i := 0; i < len(d.parts); i++ {
 		p := d.parts[i]
@@ -157,7 +157,7 @@ func (d *driver) confirm(ctx context.Context) error {
 
 // carryOut executes all parts, and accumulates the results in d.done.
 func (d *driver) carryOut(ctx context.Context) error {
-	progress := d.NewProgress(d.past, d.plannedWork(), humanize.Count)
+	progress := d.NewProgress(d.past, d.plannedWork(), display.Count)
 	defer progress.End()
 	for _, p := range d.parts {
 		token := p.plan.GetNextPageToken()

@@ -7,7 +7,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 func purgeCommand(a *app.App) *cobra.Command {
@@ -51,7 +51,7 @@ Purging a single CHANNEL does not require --yes, even without a terminal.`,
 		case args[0] == "":
 			return app.UsageError(cmd, "CHANNEL is empty")
 		default:
-			t.action, t.unattended, t.parts = "purge "+humanize.Quote(args[0]), true, []*part{channelPart(args[0], *delayed)}
+			t.action, t.unattended, t.parts = "purge "+display.Quote(args[0]), true, []*part{channelPart(args[0], *delayed)}
 		}
 		return d.run(cmd.Context(), t)
 	}
@@ -78,7 +78,7 @@ func channelParts(ctx context.Context, n *app.Nodes, prefix string, delayed bool
 
 func channelPart(name string, delayed bool) *part {
 	return &part{
-		noun: "element", scope: "of channel " + humanize.QuoteFull(name),
+		noun: "element", scope: "of channel " + display.QuoteFull(name),
 		call: func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {
 			return c.PurgeChannel(ctx, &coordv1.PurgeChannelRequest{Name: name, OnlyDelayed: delayed, PageToken: token})
 		},

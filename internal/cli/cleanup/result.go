@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // Limits on the human-readable form of a plan.
@@ -41,14 +41,14 @@ func (d *driver) planText() string {
 		}
 		line := "would " + d.verb + " " + count(n, p.noun) + " " + p.scope
 		if names := p.plan.GetExamples(); len(names) > maxExamples {
-			line += ", such as " + strings.Join(humanize.QuoteAll(names[:maxExamples]), ", ")
+			line += ", such as " + strings.Join(display.QuoteAll(names[:maxExamples]), ", ")
 		} else if len(names) > 0 {
-			line += ": " + strings.Join(humanize.QuoteAll(names), ", ")
+			line += ": " + strings.Join(display.QuoteAll(names), ", ")
 		}
 		lines, rest = append(lines, line), rest-n
 	}
 	if rest > 0 {
-		lines = append(lines, "would "+d.verb+" "+count(rest, "more "+d.noun)+", "+humanize.Count(d.planned.Removed)+" in all")
+		lines = append(lines, "would "+d.verb+" "+count(rest, "more "+d.noun)+", "+display.Count(d.planned.Removed)+" in all")
 	}
 	if d.planned.Left > 0 {
 		lines = append(lines, d.leftText("would leave", "would revoke", d.planned.Left))
@@ -83,10 +83,10 @@ func (d *driver) leftText(unchanged, changed string, n int64) string {
 	return verb + " " + count(n, d.noun) + " " + d.whyLeft
 }
 
-// count is like humanize.Plural, but formats large numbers with humanize.Count.
+// count is like display.Plural, but formats large numbers with display.Count.
 func count(n int64, noun string) string {
 	if n < 2 {
-		return humanize.Plural(int(n), noun)
+		return display.Plural(int(n), noun)
 	}
-	return humanize.Count(n) + " " + noun + "s"
+	return display.Count(n) + " " + noun + "s"
 }

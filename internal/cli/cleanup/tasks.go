@@ -10,8 +10,8 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // Help is the help text that all cleanup commands share.
@@ -95,7 +95,7 @@ func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
 // deletePart returns a part that deletes as many objects as one preview can cover. The from argument is the name at
 // which to start.
 func deletePart(kind app.Resource, prefix, from string) *part {
-	p := &part{noun: kind.Name, scope: "with the prefix " + humanize.QuoteFull(prefix)}
+	p := &part{noun: kind.Name, scope: "with the prefix " + display.QuoteFull(prefix)}
 	if kind.Kind == coordv1.Kind_KIND_CHAN {
 		p.scope += ", including all elements"
 	}

@@ -11,7 +11,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 func usageCommand(a *app.App) *cobra.Command {
@@ -115,7 +115,7 @@ func newUsageJSON(r *coordv1.GetUsageResponse) *usageJSON {
 		u.Prefixes = append(u.Prefixes, prefixJSON{p.GetPrefix(), newResourcesJSON(p.GetResources())})
 	}
 	for _, o := range r.GetObjects() {
-		u.Objects = append(u.Objects, objectJSON{humanize.Kind(o.GetKind()), o.GetName(), newResourcesJSON(o.GetResources())})
+		u.Objects = append(u.Objects, objectJSON{display.Kind(o.GetKind()), o.GetName(), newResourcesJSON(o.GetResources())})
 	}
 	return u
 }
@@ -136,7 +136,7 @@ func (u *usageJSON) write(t *app.Table, prefix string) {
 		t.Row("\nCLIENT", "RESOURCE", "USED", "QUOTA", "USE%")
 	}
 	for _, c := range u.Clients {
-		writeResources(t, c.Resources, humanize.Sanitize(c.Name))
+		writeResources(t, c.Resources, display.Sanitize(c.Name))
 	}
 	if u.MoreClients > 0 {
 		t.Row("and " + count(u.MoreClients, "smaller client") + "; select one with --principal or --host")
@@ -144,22 +144,22 @@ func (u *usageJSON) write(t *app.Table, prefix string) {
 	if len(u.Prefixes) > 0 {
 		t.Row("\nPREFIX", "RESOURCE", "USED", "CLUSTER LIMIT", "USE%")
 	} else if prefix != "" {
-		t.Row("\nfound nothing with the prefix " + humanize.QuoteFull(prefix))
+		t.Row("\nfound nothing with the prefix " + display.QuoteFull(prefix))
 	}
 	for _, p := range u.Prefixes {
-		label := humanize.QuoteFull(p.Prefix)
+		label := display.QuoteFull(p.Prefix)
 		if p.Prefix == "" || p.Prefix == prefix && len(u.Prefixes) > 1 {
 			label = "(other names)"
 		}
 		writeResources(t, p.Resources, label)
 	}
 	if u.MorePrefixes > 0 {
-		t.Row("and " + humanize.Count(u.MorePrefixes) + " more; use a longer PREFIX")
+		t.Row("and " + display.Count(u.MorePrefixes) + " more; use a longer PREFIX")
 	}
 	if len(u.Objects) > 0 {
 		t.Row("\nOBJECT", "RESOURCE", "USED", "CLUSTER LIMIT", "USE%")
 		for _, o := range u.Objects {
-			writeResources(t, o.Resources, o.Kind+" "+humanize.QuoteFull(o.Name))
+			writeResources(t, o.Resources, o.Kind+" "+display.QuoteFull(o.Name))
 		}
 		t.Row("to clean up one object, run `coordctl delete KIND NAME`, or `coordctl purge NAME` for a channel in use")
 	}
@@ -170,20 +170,20 @@ func (u *usageJSON) write(t *app.Table, prefix string) {
 		t.Row()
 	}
 	for _, w := range u.Warnings {
-		t.Row("WARNING: " + humanize.Sanitize(w))
+		t.Row("WARNING: " + display.Sanitize(w))
 	}
 }
 
 // writeResources writes one row per resource. Each row starts with the given labels.
 func writeResources(t *app.Table, resources []resourceJSON, labels ...string) {
 	for _, r := range resources {
-		amount, percent := humanize.Count, fmt.Sprintf("%d%%", r.Percent)
+		amount, percent := display.Count, fmt.Sprintf("%d%%", r.Percent)
 		if strings.HasSuffix(r.Resource, "_bytes") {
 			amount = func(n int64) string { return units.IBytes(uint64(n)) }
 		}
 		if r.Percent == 0 && r.Used > 0 {
 			percent = "<1%"
 		}
-		t.Row(append(labels, humanize.Quote(r.Resource), amount(r.Used), amount(r.Limit), percent)...)
+		t.Row(append(labels, display.Quote(r.Resource), amount(r.Used), amount(r.Limit), percent)...)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A rawCodec passes bytes through unchanged, but reports the name of the codec that encoded them.
@@ -51,7 +51,7 @@ func encodingProblem(codec string, value []byte) string {
 	case bytes.HasPrefix(value, []byte("\uFEFF")):
 		return "it starts with a byte order mark"
 	}
-	return humanize.Sanitize(json.Unmarshal(value, new(json.RawMessage)).Error())
+	return display.Sanitize(json.Unmarshal(value, new(json.RawMessage)).Error())
 }
 
 // checkEncoding returns a failure if clients could not decode value. The failure's message refers to the value by the

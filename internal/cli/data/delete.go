@@ -10,8 +10,8 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/cleanup"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 func deleteCommand(a *app.App) *cobra.Command {
@@ -58,7 +58,7 @@ one kind of object or all kinds.
 				return f
 			}
 			yes, _ := cmd.Flags().GetBool("yes") // WithDeleteByPrefix defines the flag
-			d := &deleter{App: a, kind: t, name: args[1], yes: yes, action: "delete " + t.Name + " " + humanize.Quote(args[1])}
+			d := &deleter{App: a, kind: t, name: args[1], yes: yes, action: "delete " + t.Name + " " + display.Quote(args[1])}
 			return a.WithSession(cmd.Context(), d.action, d.run)
 		},
 	})
@@ -94,7 +94,7 @@ func (d *deleter) confirm(ctx context.Context, c *client.Client) error {
 	}
 	if d.Output != app.FormatJSON || d.CanConfirm() {
 		fmt.Fprintf(d.Stderr, "would delete channel %s and its %s; to list them, run: %sjob ls %s\n",
-			humanize.QuoteFull(d.name), humanize.Plural(int(n), "element"), d.CommandPrefix(), shell.Operand(d.name))
+			display.QuoteFull(d.name), display.Plural(int(n), "element"), d.CommandPrefix(), shell.Operand(d.name))
 	}
 	if err := d.Confirm(ctx, d.action); err != nil {
 		return err

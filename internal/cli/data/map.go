@@ -12,7 +12,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 func mapCommand(a *app.App) *cobra.Command {
@@ -51,9 +51,9 @@ func (m *mapRun) withMap(cmd *cobra.Command, args []string, f func(ctx context.C
 	if args[0] == "" {
 		return app.UsageError(cmd, "MAP is empty")
 	}
-	m.name, m.action = args[0], "map "+cmd.Name()+" "+humanize.Quote(args[0])
+	m.name, m.action = args[0], "map "+cmd.Name()+" "+display.Quote(args[0])
 	if len(args) > 1 {
-		m.action += " " + humanize.Quote(args[1])
+		m.action += " " + display.Quote(args[1])
 	}
 	return m.WithSession(cmd.Context(), m.action, func(ctx context.Context, c *client.Client) error {
 		m.entries = client.NewMap[string, []byte](c, m.name, client.WithCodec(newRawCodec(m.codec)), m.idle.Option())
@@ -155,7 +155,7 @@ Exit codes: 0 success, 1 the --if or --if-absent condition was not met,
 			case compare:
 				swapped, err := m.entries.CompareAndSwapContext(ctx, args[1], []byte(old), value)
 				if err == nil && !swapped {
-					return m.failure(app.ExitFailed, "the current value is not "+humanize.Quote(old))
+					return m.failure(app.ExitFailed, "the current value is not "+display.Quote(old))
 				}
 				return app.SessionError(m.action, err)
 			}
@@ -186,7 +186,7 @@ Exit codes: 0 deleted, 1 the value is not OLD, 3 key not found.`,
 			if cmd.Flags().Changed("if") {
 				deleted, err := m.entries.CompareAndDeleteContext(ctx, args[1], []byte(old))
 				if err == nil && !deleted {
-					return m.failure(app.ExitFailed, "the current value is not "+humanize.Quote(old))
+					return m.failure(app.ExitFailed, "the current value is not "+display.Quote(old))
 				}
 				return app.SessionError(m.action, err)
 			}
@@ -311,5 +311,5 @@ func (m *mapRun) printEvent(e client.Event[string, []byte]) error {
 	case e.Type == client.EventSynced:
 		return m.PrintText(event + " " + v.Revision + "\n")
 	}
-	return m.PrintText(event + " " + v.Revision + " " + humanize.QuoteFull(v.Key) + " " + humanize.QuoteFull(v.String()) + "\n")
+	return m.PrintText(event + " " + v.Revision + " " + display.QuoteFull(v.Key) + " " + display.QuoteFull(v.String()) + "\n")
 }

@@ -13,8 +13,8 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/run"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // recvFlags holds the flags of recv. Of the embedded run.Flags, only -n and -w can be used without --ack.
@@ -164,7 +164,7 @@ func recvPrintCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []strin
 	case f.follow && cmd.Flags().Changed("count"):
 		return app.UsageError(cmd, "--follow and --count cannot be combined")
 	}
-	r := &receiver{App: a, recvFlags: f, waitFlags: w, name: args[0], action: "recv " + humanize.Quote(args[0])}
+	r := &receiver{App: a, recvFlags: f, waitFlags: w, name: args[0], action: "recv " + display.Quote(args[0])}
 	return a.WithSession(cmd.Context(), r.action, func(ctx context.Context, c *client.Client) error {
 		return a.UntilReaderGone(ctx, func(ctx context.Context) error { return r.run(ctx, c) })
 	})
@@ -215,7 +215,7 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 			}
 			reason := "the channel is closed and empty"
 			if received > 0 {
-				reason += fmt.Sprintf(" after %d of %s", received, humanize.Plural(r.count, "element"))
+				reason += fmt.Sprintf(" after %d of %s", received, display.Plural(r.count, "element"))
 			}
 			return &app.Failure{Action: r.action, Reason: reason, Code: app.ExitFailed}
 		}
@@ -270,7 +270,7 @@ func (r *receiver) printDeadLetter(element []byte, l *client.DeadLetter) error {
 			DeadLetter app.DeadLetterJSON `json:"dead_letter"`
 		}{app.NewBytesJSON(element), app.DeadLetterJSON{Channel: l.Channel, Attempts: int64(l.Attempts), Reason: l.Reason}})
 	}
-	return r.PrintText(fmt.Sprintf("%s\tfrom %s after %s: %s\n", element, humanize.QuoteFull(l.Channel), humanize.Plural(l.Attempts, "attempt"), app.ReasonText(l.Reason)))
+	return r.PrintText(fmt.Sprintf("%s\tfrom %s after %s: %s\n", element, display.QuoteFull(l.Channel), display.Plural(l.Attempts, "attempt"), app.ReasonText(l.Reason)))
 }
 
 func (r *receiver) print(element []byte) error {

@@ -9,8 +9,8 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 func redriveCommand(a *app.App) *cobra.Command {
@@ -43,7 +43,7 @@ Exit codes:
 		case cmd.Flags().Changed("count") && count < 1:
 			return app.UsageError(cmd, "--count must be at least 1")
 		}
-		action := "redrive " + humanize.Quote(args[0])
+		action := "redrive " + display.Quote(args[0])
 		return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 			return redrive(ctx, a, c, action, args[0], count)
 		})
@@ -59,7 +59,7 @@ func redrive(ctx context.Context, a *app.App, c *client.Client, action, name str
 	switch {
 	case !failed:
 		return a.PrintResult(map[string]int{"moved": moved}, func(t *app.Table) {
-			t.Row(humanize.Plural(moved, "dead letter") + " sent back to " + humanize.QuoteFull(name))
+			t.Row(display.Plural(moved, "dead letter") + " sent back to " + display.QuoteFull(name))
 		})
 	case errors.Is(err, client.ErrBusy):
 		f.Reason, f.Hint = "the channel is full", "try again later, or increase its capacity with: coordctl send --resize N "+shell.Operand(name)

@@ -13,7 +13,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/run"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // Defaults of a retry policy.
@@ -70,13 +70,13 @@ func (f *retryFlags) policy(cmd *cobra.Command, channel string) (client.RetryPol
 	case p.MaxAttempts < 0:
 		return p, app.UsageError(cmd, "--max-attempts must not be negative")
 	case p.MaxBackoff < p.Backoff:
-		return p, app.UsageError(cmd, fmt.Sprintf("--max-backoff %s is less than --backoff %s", humanize.Duration(p.MaxBackoff), humanize.Duration(p.Backoff)))
+		return p, app.UsageError(cmd, fmt.Sprintf("--max-backoff %s is less than --backoff %s", display.Duration(p.MaxBackoff), display.Duration(p.Backoff)))
 	case p.MaxBackoff > core.MaxDelay:
 		return p, app.UsageError(cmd, "--backoff and --max-backoff must be at most 366d")
 	case p.DeadLetter == channel:
-		return p, app.UsageError(cmd, "--dead must be different from "+humanize.Quote(channel))
+		return p, app.UsageError(cmd, "--dead must be different from "+display.Quote(channel))
 	case (changed("dead") || p.MaxAttempts > 0) && !core.ValidName(p.DeadLetter):
-		return p, app.UsageError(cmd, "--dead "+humanize.Quote(p.DeadLetter)+" is not a valid name: use 1 to 256 bytes without control characters")
+		return p, app.UsageError(cmd, "--dead "+display.Quote(p.DeadLetter)+" is not a valid name: use 1 to 256 bytes without control characters")
 	}
 	return p, nil
 }
@@ -115,7 +115,7 @@ Exit codes: 0 success, 3 channel not found, 5 rejected by the cluster.`,
 				return err
 			}
 		}
-		action := "retry-policy " + humanize.Quote(args[0])
+		action := "retry-policy " + display.Quote(args[0])
 		return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 			ctx, cancel := a.WithAnswerTimeout(ctx)
 			defer cancel()

@@ -12,7 +12,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // sendFlags are the flags of send.
@@ -113,7 +113,7 @@ func sendCommand(a *app.App) *cobra.Command {
 			return app.UsageError(cmd, "VALUE is missing; pass - or --lines to send lines from standard input")
 		}
 		f.lines = f.lines && !f.raw // with --raw, the argument "-" does not imply --lines
-		s := &sender{App: a, sendFlags: &f, name: args[0], action: "send " + humanize.Quote(args[0])}
+		s := &sender{App: a, sendFlags: &f, name: args[0], action: "send " + display.Quote(args[0])}
 		return s.withPosition(a.WithSession(cmd.Context(), s.action, func(ctx context.Context, c *client.Client) error {
 			return explainCapacity(s.run(ctx, c, values), f.capacity)
 		}))
@@ -144,7 +144,7 @@ func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) 
 	case capacity < 1 || capacity > core.MaxCapacity:
 		return app.UsageError(cmd, "--resize must be between 1 and 1048576")
 	}
-	action := "send --resize " + humanize.Quote(args[0])
+	action := "send --resize " + display.Quote(args[0])
 	return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 		ctx, cancel := a.WithAnswerTimeout(ctx)
 		defer cancel()
@@ -181,7 +181,7 @@ different capacity or codec.`,
 	cmd.Flags().IntVar(&capacity, "capacity", capacity, capacityHelp)
 	cmd.Flags().StringVar(&codec, "codec", codec, codecHelp)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		action := "close " + humanize.Quote(args[0])
+		action := "close " + display.Quote(args[0])
 		return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 			ctx, cancel := a.WithAnswerTimeout(ctx)
 			defer cancel()

@@ -13,7 +13,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const (
@@ -50,7 +50,7 @@ func (s *sender) position() int { return s.sent + s.skipped + 1 }
 func (s *sender) run(ctx context.Context, c *client.Client, args []string) error {
 	s.client, s.chunkSize = c, maxChunk
 	s.channel = client.NewChan[[]byte](c, s.name, s.capacity, client.WithCodec(newRawCodec(s.codec)), client.WithPriority(s.priority))
-	s.progress = s.NewProgress(s.action, 0, func(n int64) string { return humanize.Plural(int(n), s.unit()) + " sent" })
+	s.progress = s.NewProgress(s.action, 0, func(n int64) string { return display.Plural(int(n), s.unit()) + " sent" })
 	defer s.progress.End()
 	switch {
 	case s.raw:
@@ -214,9 +214,9 @@ func sendBlockedText(ctx context.Context, c *client.Client, name string) string 
 	case d.Limit == 0:
 		return "the channel is unbuffered and has no receiver; pass --capacity N to create a new channel with a buffer"
 	}
-	s := fmt.Sprintf("the channel has %d of %s", d.Held, humanize.Plural(int(d.Limit), "element"))
+	s := fmt.Sprintf("the channel has %d of %s", d.Held, display.Plural(int(d.Limit), "element"))
 	if d.Unacked > 0 {
 		s += fmt.Sprintf(", %d of them not acknowledged yet", d.Unacked)
 	}
-	return s + humanize.Unready(d.Delayed, d.SetAside)
+	return s + display.Unready(d.Delayed, d.SetAside)
 }

@@ -12,7 +12,7 @@ import (
 
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
 )
 
 // readAhead is the number of blocks, each up to 64 KiB, that are read while earlier lines are being sent.

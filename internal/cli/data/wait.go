@@ -11,7 +11,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // waitFlags holds the -n and -w flags of commands that block but run no child process.
@@ -92,7 +92,7 @@ func (f *waitFlags) gaveUp(ctx context.Context, a *app.App, session *client.Clie
 }
 
 func (f *waitFlags) gaveUpText(reason string) string {
-	return "gave up after " + humanize.Duration(time.Duration(f.wait)) + ": " + reason
+	return "gave up after " + display.Duration(time.Duration(f.wait)) + ": " + reason
 }
 
 // startNotice reports the obstacle after the quiet period, unless stop is called first.

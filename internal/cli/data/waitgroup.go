@@ -11,8 +11,8 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/run"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 const waitGroupHelp = `A wait group counts outstanding work. Each increment is tied to the session of the process
@@ -87,7 +87,7 @@ Exit codes: 0 all work is done, 1 the group was cut short, 128+n terminated by s
 			if err != nil {
 				return err
 			}
-			g := &groupRun{App: a, name: args[0], action: "waitgroup add " + humanize.Quote(args[0])}
+			g := &groupRun{App: a, name: args[0], action: "waitgroup add " + display.Quote(args[0])}
 			return a.WithSession(cmd.Context(), g.action, func(ctx context.Context, c *client.Client) error {
 				return g.add(ctx, c, n)
 			})
@@ -111,7 +111,7 @@ Exit codes: 0 success, 5 the count is less than N.`,
 			if err != nil {
 				return err
 			}
-			action := "waitgroup done " + humanize.Quote(args[0])
+			action := "waitgroup done " + display.Quote(args[0])
 			return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 				ctx, cancel := a.WithAnswerTimeout(ctx)
 				defer cancel()
@@ -150,7 +150,7 @@ Exit codes:
 		if err := f.validate(cmd); err != nil {
 			return err
 		}
-		g := &groupRun{App: a, name: args[0], action: "waitgroup wait " + humanize.Quote(args[0])}
+		g := &groupRun{App: a, name: args[0], action: "waitgroup wait " + display.Quote(args[0])}
 		return a.WithSession(cmd.Context(), g.action, func(ctx context.Context, c *client.Client) error {
 			return g.wait(ctx, c, &f)
 		})
@@ -168,7 +168,7 @@ func parseGroupCount(cmd *cobra.Command, args []string) (int, error) {
 	}
 	n, err := strconv.Atoi(args[1])
 	if err != nil || n < 1 {
-		return 0, app.UsageError(cmd, humanize.Quote(args[1])+" is not a positive integer")
+		return 0, app.UsageError(cmd, display.Quote(args[1])+" is not a positive integer")
 	}
 	return n, nil
 }

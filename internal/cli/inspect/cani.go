@@ -11,7 +11,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const canIHelp = `Check whether you are allowed to perform an action. The output is "yes" or "no", followed
@@ -77,7 +77,7 @@ func checkRight(a *app.App, cmd *cobra.Command, req *coordv1.CheckRightRequest) 
 			Line      int32  `json:"line,omitempty"`
 		}{r.GetAllowed(), r.GetPrincipal(), r.GetReason(), r.GetRule(), r.GetLine()}, nil)
 	default:
-		err = a.PrintText(humanize.Decision(r.GetAllowed(), r.GetReason(), r.GetRule(), int(r.GetLine())))
+		err = a.PrintText(display.Decision(r.GetAllowed(), r.GetReason(), r.GetRule(), int(r.GetLine())))
 	}
 	if err == nil && !r.GetAllowed() {
 		return app.ExitCode(app.ExitFailed)

@@ -10,7 +10,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // The wait graph contains only the dependencies that calls declare, and the cluster rejects calls that
@@ -83,7 +83,7 @@ func (d deadlock) calls(holds bool) []*coordv1.ContentionEdge {
 
 func (d deadlock) client(e *coordv1.ContentionEdge) string {
 	c := d.GetClients()[e.GetClient()]
-	return humanize.Holder(e.GetSessionId(), c.GetWho(), e.GetNote(), c.GetRedis())
+	return display.Holder(e.GetSessionId(), c.GetWho(), e.GetNote(), c.GetRedis())
 }
 
 func (d deadlock) object(e *coordv1.ContentionEdge) *coordv1.Ref {
@@ -101,12 +101,12 @@ type deadlockWait struct {
 
 func (d deadlock) waits() (all []deadlockWait) {
 	for _, e := range d.calls(false) {
-		w := deadlockWait{Session: humanize.SessionID(e.GetSessionId()), On: newRefJSON(d.object(e))}
-		w.Text = fmt.Sprintf("%s has waited %s for %s", d.client(e), humanize.Duration(e.GetFor().AsDuration()), objectText(d.object(e)))
+		w := deadlockWait{Session: display.SessionID(e.GetSessionId()), On: newRefJSON(d.object(e))}
+		w.Text = fmt.Sprintf("%s has waited %s for %s", d.client(e), display.Duration(e.GetFor().AsDuration()), objectText(d.object(e)))
 		before := ", held by "
 		for _, h := range d.calls(true) {
 			if h.GetObject() == e.GetObject() {
-				w.HeldBy = append(w.HeldBy, humanize.SessionID(h.GetSessionId()))
+				w.HeldBy = append(w.HeldBy, display.SessionID(h.GetSessionId()))
 				w.Text, before = w.Text+before+d.client(h), " and "
 			}
 		}

@@ -13,7 +13,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // maxHistory is how many past holds describe shows.
@@ -60,7 +60,7 @@ Exit codes: 0 success, 3 object not found.`,
 			case watch && stale:
 				return app.UsageError(cmd, "-w and --stale cannot be combined")
 			}
-			d := &describer{App: a, resource: r, name: args[1], stale: stale, action: "describe " + r.Name + " " + humanize.Quote(args[1])}
+			d := &describer{App: a, resource: r, name: args[1], stale: stale, action: "describe " + r.Name + " " + display.Quote(args[1])}
 			return d.run(cmd.Context(), watch)
 		},
 	}
@@ -173,7 +173,7 @@ func (d *describer) tables(desc *coordv1.Description, queue *coordv1.QueueStatus
 
 // writeObject writes an object's state, followed by tables of its holders and waiters. queue may be nil.
 func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description, queue *coordv1.QueueStatus) {
-	fmt.Fprintf(b, "%s %s: %s\n", humanize.Kind(desc.GetKind()), humanize.QuoteFull(desc.GetName()), humanize.State(desc))
+	fmt.Fprintf(b, "%s %s: %s\n", display.Kind(desc.GetKind()), display.QuoteFull(desc.GetName()), display.State(desc))
 	if d.stale {
 		fmt.Fprintf(b, "local state of one node, as of log index %d\n", desc.GetIndex())
 	}
@@ -208,9 +208,9 @@ func (d *describer) writeTable(b *bytes.Buffer, t *pagedTable) {
 }
 
 func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
-	renewed, left, delay := renewedCell(p), leaseCell(p, humanize.LeaseLeft(p)), "-"
+	renewed, left, delay := renewedCell(p), leaseCell(p, display.LeaseLeft(p)), "-"
 	if p.GetDelayed() != nil {
-		left, delay = "gone", humanize.Duration(p.GetDelayed().AsDuration())+" left"
+		left, delay = "gone", display.Duration(p.GetDelayed().AsDuration())+" left"
 	}
 	mode := modeName(p.GetShared())
 	switch {
@@ -222,24 +222,24 @@ func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
 		mode = "reserved"
 	}
 	return []string{
-		partyCell(d.App, p), humanize.Duration(p.GetFor().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), mode,
+		partyCell(d.App, p), display.Duration(p.GetFor().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), mode,
 		countCell(p.GetCount(), semaphore), d.ShortenText(slotsText(p.GetSlots())), d.ShortenText(p.GetGroup()), renewed, left, delay,
-		d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), humanize.QuoteOrDash(p.GetTraceId()),
+		d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()), display.SessionID(p.GetSessionId()), display.QuoteOrDash(p.GetTraceId()),
 	}
 }
 
 func (d *describer) waiterRow(i int, p *coordv1.Party, kind coordv1.Kind) []string {
 	priority := "-"
-	if humanize.IsBackingOff(p) {
+	if display.IsBackingOff(p) {
 		priority = "backing off"
 	} else if n := p.GetPriority(); n != 0 {
 		priority = strconv.Itoa(int(n))
 	}
 	return []string{
-		strconv.Itoa(i + 1), partyCell(d.App, p), humanize.Side(p.GetSide()), humanize.Duration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
+		strconv.Itoa(i + 1), partyCell(d.App, p), display.Side(p.GetSide()), display.Duration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
 		countCell(p.GetCount(), kind == coordv1.Kind_KIND_SEMAPHORE), countCell(p.GetCount(), kind == coordv1.Kind_KIND_LIMITER),
-		d.ShortenText(p.GetGroup()), leaseCell(p, humanize.LeaseLeft(p)),
-		d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), humanize.QuoteOrDash(p.GetTraceId()),
+		d.ShortenText(p.GetGroup()), leaseCell(p, display.LeaseLeft(p)),
+		d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()), display.SessionID(p.GetSessionId()), display.QuoteOrDash(p.GetTraceId()),
 	}
 }
 
@@ -282,12 +282,12 @@ func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
 	t := newPagedTable(b)
 	t.row("ENDED", "HOLDER", "HELD", "TOKEN", "MODE", "PERMITS", "END", "VALUE", "NOTE")
 	for _, p := range past {
-		end, reason := humanize.Ending(d.resource.Kind, p.GetEndReason())
+		end, reason := display.Ending(d.resource.Kind, p.GetEndReason())
 		if reason != "" {
 			end += ": " + reason
 		}
 		t.row(clockTime(p.GetEnded().AsTime()), clientCell(d.App, p.GetSessionId(), p.GetWho(), p.GetNote()),
-			humanize.Duration(p.GetHeld().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), modeName(p.GetShared()),
+			display.Duration(p.GetHeld().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), modeName(p.GetShared()),
 			countCell(p.GetCount(), d.resource.Kind == coordv1.Kind_KIND_SEMAPHORE), end, d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()))
 	}
 	d.writeTable(b, t)
@@ -295,10 +295,10 @@ func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
 
 // partyCell formats a holder or waiter for a table cell. The principal is never truncated.
 func partyCell(a *app.App, p *coordv1.Party) string {
-	return a.ShortenText(humanize.Process(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis())) + humanize.As(p.GetWho())
+	return a.ShortenText(display.Process(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis())) + display.As(p.GetWho())
 }
 
 // clientCell is like partyCell, but for past holds and changes.
 func clientCell(a *app.App, session uint64, who *coordv1.Who, note string) string {
-	return partyCell(a, &coordv1.Party{SessionId: session, Who: who, Note: note, Redis: humanize.LooksLikeRedis(who)})
+	return partyCell(a, &coordv1.Party{SessionId: session, Who: who, Note: note, Redis: display.LooksLikeRedis(who)})
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // This file formats the retry policy, the queue status and the dead letters of a channel for describe.
@@ -57,9 +57,9 @@ type failureJSON struct {
 }
 
 type problemJSON struct {
-	Problem humanize.QueueProblem `json:"problem"`
-	Text    string                `json:"text"`
-	Advice  string                `json:"advice"`
+	Problem display.QueueProblem `json:"problem"`
+	Text    string               `json:"text"`
+	Advice  string               `json:"advice"`
 }
 
 func newQueueJSON(q *coordv1.QueueStatus) *queueJSON {
@@ -78,9 +78,9 @@ func newQueueJSON(q *coordv1.QueueStatus) *queueJSON {
 	}
 	if f := q.GetLastFailure(); f != nil {
 		who := f.GetWho()
-		v.LastFailure = &failureJSON{f.GetReason(), formatOptional(f.GetAgo()), humanize.SessionID(f.GetSessionId()), who.GetName(), who.GetMetadata(), who.GetPrincipal()}
+		v.LastFailure = &failureJSON{f.GetReason(), formatOptional(f.GetAgo()), display.SessionID(f.GetSessionId()), who.GetName(), who.GetMetadata(), who.GetPrincipal()}
 	}
-	for _, f := range humanize.DiagnoseQueue(q) {
+	for _, f := range display.DiagnoseQueue(q) {
 		v.Problems = append(v.Problems, problemJSON{f.Problem, f.Text, f.Advice})
 	}
 	return v
@@ -90,15 +90,15 @@ func newQueueJSON(q *coordv1.QueueStatus) *queueJSON {
 // nil.
 func (d *describer) writeChannel(b *bytes.Buffer, desc *coordv1.Description, q *coordv1.QueueStatus) {
 	if p := desc.GetRetryPolicy(); p != nil {
-		fmt.Fprintf(b, "retry policy: %s\n", humanize.RetryPolicy(p))
+		fmt.Fprintf(b, "retry policy: %s\n", display.RetryPolicy(p))
 	}
 	if desc.GetDelayed() > 0 {
-		fmt.Fprintf(b, "the next delayed element is due in %s\n", humanize.Duration(desc.GetDueIn().AsDuration()))
+		fmt.Fprintf(b, "the next delayed element is due in %s\n", display.Duration(desc.GetDueIn().AsDuration()))
 	}
-	if lines := humanize.QueueActivity(q); lines != nil {
+	if lines := display.QueueActivity(q); lines != nil {
 		fmt.Fprintf(b, "\n%s\n", strings.Join(lines, "\n"))
 	}
-	for _, f := range humanize.DiagnoseQueue(q) {
+	for _, f := range display.DiagnoseQueue(q) {
 		fmt.Fprintf(b, "\n%s\n%s\n", f.Text, f.Advice)
 	}
 	if len(desc.GetDeadLetters()) == 0 {
@@ -107,7 +107,7 @@ func (d *describer) writeChannel(b *bytes.Buffer, desc *coordv1.Description, q *
 	t := newPagedTable(b)
 	t.row("DEAD LETTER OF", "ATTEMPTS", "REASON")
 	for _, l := range desc.GetDeadLetters() {
-		t.row(d.ShortenName(l.GetChannel()), strconv.FormatInt(l.GetAttempts(), 10), d.ShortenText(humanize.OneLine(l.GetReason())))
+		t.row(d.ShortenName(l.GetChannel()), strconv.FormatInt(l.GetAttempts(), 10), d.ShortenText(display.OneLine(l.GetReason())))
 	}
 	d.writeTable(b, t)
 }

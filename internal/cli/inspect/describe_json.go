@@ -6,7 +6,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // descriptionJSON is the JSON representation of an object. Here and in the other JSON types, IDs, tokens,
@@ -56,7 +56,7 @@ type pastHoldJSON struct {
 
 func newDescriptionJSON(d *coordv1.Description, q *coordv1.QueueStatus, past []*coordv1.PastHold) descriptionJSON {
 	v := descriptionJSON{
-		Kind: humanize.Kind(d.GetKind()), Name: d.GetName(),
+		Kind: display.Kind(d.GetKind()), Name: d.GetName(),
 		Index:    strconv.FormatUint(d.GetIndex(), 10),
 		Revision: strconv.FormatUint(d.GetRevision(), 10),
 		Limit:    d.GetLimit(), Held: d.GetHeld(), Unacked: d.GetUnacknowledged(),
@@ -71,7 +71,7 @@ func newDescriptionJSON(d *coordv1.Description, q *coordv1.QueueStatus, past []*
 	}
 	for _, p := range past {
 		v.Past = append(v.Past, pastHoldJSON{
-			Session:   humanize.SessionID(p.GetSessionId()),
+			Session:   display.SessionID(p.GetSessionId()),
 			Name:      p.GetWho().GetName(),
 			Metadata:  p.GetWho().GetMetadata(),
 			Principal: p.GetWho().GetPrincipal(),
@@ -123,7 +123,7 @@ func newPartyJSON(p *coordv1.Party) *partyJSON {
 		return nil
 	}
 	v := &partyJSON{
-		Session:   humanize.SessionID(p.GetSessionId()),
+		Session:   display.SessionID(p.GetSessionId()),
 		Name:      p.GetWho().GetName(),
 		Metadata:  p.GetWho().GetMetadata(),
 		Principal: p.GetWho().GetPrincipal(),
@@ -142,7 +142,7 @@ func newPartyJSON(p *coordv1.Party) *partyJSON {
 		Priority: p.GetPriority(),
 		Renewed:  formatMillis(p.GetRenewed().AsDuration()),
 		TTL:      p.GetTtl().AsDuration().String(),
-		Left:     formatMillis(humanize.LeaseLeft(p)),
+		Left:     formatMillis(display.LeaseLeft(p)),
 		TraceID:  p.GetTraceId(),
 		Group:    p.GetGroup(),
 	}
@@ -151,7 +151,7 @@ func newPartyJSON(p *coordv1.Party) *partyJSON {
 			v.Slots = append(v.Slots, r.GetFirst()+i)
 		}
 	}
-	if !humanize.HasLease(p) {
+	if !display.HasLease(p) {
 		v.TTL, v.Left = "", ""
 	}
 	if p.GetDelayed() != nil {

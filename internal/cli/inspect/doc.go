@@ -3,7 +3,7 @@
 // and to remove jobs.
 //
 // These commands call the nodes directly, so they work even when no session can be opened. Package
-// humanize formats object state as text, and package top renders the live view.
+// display formats object state as text, and package top renders the live view.
 //
 // The commands follow these rules:
 //

@@ -12,8 +12,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 func explainCommand(a *app.App) *cobra.Command {
@@ -51,7 +51,7 @@ exist and has no recent history.`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			e := &explainer{App: a, resources: app.ObjectResources(), name: args[len(args)-1], action: "explain " + strings.Join(humanize.QuoteAll(args), " ")}
+			e := &explainer{App: a, resources: app.ObjectResources(), name: args[len(args)-1], action: "explain " + strings.Join(display.QuoteAll(args), " ")}
 			if e.name == "" {
 				return app.UsageError(cmd, "NAME is empty")
 			}
@@ -166,7 +166,7 @@ func (e *explainer) find(ctx context.Context, session bool) (*explanation, error
 	}
 	var kinds []string
 	for _, r := range found {
-		kinds = append(kinds, humanize.Kind(r.GetDescription().GetKind()))
+		kinds = append(kinds, display.Kind(r.GetDescription().GetKind()))
 	}
 	return nil, &app.Failure{
 		Action: e.action, Reason: "several objects have that name: a " + strings.Join(kinds, " and a "),
@@ -187,7 +187,7 @@ func (e *explainer) fetch(ctx context.Context, t app.Resource) (r *coordv1.Expla
 // or could not be fetched (for example, because the user lacks permission). The wait graph is not
 // needed for a shard, because workers wait for any available shard rather than a particular one.
 func (e *explainer) fetchGraphs(ctx context.Context, d *coordv1.Description) (waits *coordv1.GetWaitGraphResponse, graph *coordv1.GetContentionResponse) {
-	if _, _, shards := humanize.ShardOfObject(d, nil); shards == 0 && d.GetWaiting() > 0 && grantedInTurn(d.GetKind()) {
+	if _, _, shards := display.ShardOfObject(d, nil); shards == 0 && d.GetWaiting() > 0 && grantedInTurn(d.GetKind()) {
 		waits, _ = fetchWaitGraph(ctx, e.nodes, e.action, &coordv1.GetWaitGraphRequest{Kind: d.GetKind(), Name: d.GetName(), Limit: maxGraphEdges})
 	}
 	if d.GetWaiting() > 0 || len(d.GetHolders()) > 0 {
@@ -199,7 +199,7 @@ func (e *explainer) fetchGraphs(ctx context.Context, d *coordv1.Description) (wa
 // explainAbsent handles a name that matches no current object. It explains the session with that ID or, if
 // the name is not a session ID, the object's last hold.
 func (e *explainer) explainAbsent(ctx context.Context, session bool) (*explanation, error) {
-	id, err := humanize.ParseSessionID(e.name)
+	id, err := display.ParseSessionID(e.name)
 	switch {
 	case session && err == nil:
 		return e.explainSessionID(ctx, id)
@@ -228,21 +228,21 @@ func (e *explainer) explainFree(r app.Resource, past []*coordv1.PastHold) *expla
 	d := &coordv1.Description{Kind: r.Kind, Name: e.name}
 	x := &explanation{Object: new(newDescriptionJSON(d, nil, past))}
 	if r.Kind == coordv1.Kind_KIND_CHAN {
-		x.addf("There is no channel %s. An open channel is removed when it has neither elements nor waiting clients.", humanize.QuoteFull(e.name))
+		x.addf("There is no channel %s. An open channel is removed when it has neither elements nor waiting clients.", display.QuoteFull(e.name))
 		return x
 	}
 	if grantedInTurn(r.Kind) {
-		x.addf("Nobody holds %s %s, and nobody is waiting for it.", r.Name, humanize.QuoteFull(e.name))
+		x.addf("Nobody holds %s %s, and nobody is waiting for it.", r.Name, display.QuoteFull(e.name))
 	} else {
-		x.addf("There is no %s %s, and nobody is waiting for it.", r.Name, humanize.QuoteFull(e.name))
+		x.addf("There is no %s %s, and nobody is waiting for it.", r.Name, display.QuoteFull(e.name))
 	}
 	for _, p := range past {
-		end, reason := humanize.Ending(r.Kind, p.GetEndReason())
+		end, reason := display.Ending(r.Kind, p.GetEndReason())
 		if reason != "" {
 			reason = " (" + reason + ")"
 		}
-		x.addf("The last holder was %s, for %s: %s at %s%s.", humanize.Client(p.GetSessionId(), p.GetWho(), p.GetNote()),
-			humanize.Duration(p.GetHeld().AsDuration()), end, clockTime(p.GetEnded().AsTime()), reason)
+		x.addf("The last holder was %s, for %s: %s at %s%s.", display.Client(p.GetSessionId(), p.GetWho(), p.GetNote()),
+			display.Duration(p.GetHeld().AsDuration()), end, clockTime(p.GetEnded().AsTime()), reason)
 	}
 	if !e.addSet(x, d, past) {
 		x.addf("It is available now.")
@@ -272,19 +272,19 @@ func (e *explainer) explainSessionID(ctx context.Context, id uint64) (*explanati
 // explainSession explains a session.
 func (e *explainer) explainSession(s *coordv1.Session) *explanation {
 	x := &explanation{Session: new(newSessionJSON(s)), Command: e.revokeCommand(s.GetSessionId())}
-	id, ttl, left := humanize.SessionID(s.GetSessionId()), s.GetTtl().AsDuration(), s.GetRemaining().AsDuration()
-	x.addf("Session %s belongs to %s.", id, humanize.Client(s.GetSessionId(), s.GetWho(), ""))
-	x.addf("It has %s and %s.", humanize.Plural(int(s.GetHolds()), "hold"), humanize.Plural(int(s.GetWaits()), "wait"))
+	id, ttl, left := display.SessionID(s.GetSessionId()), s.GetTtl().AsDuration(), s.GetRemaining().AsDuration()
+	x.addf("Session %s belongs to %s.", id, display.Client(s.GetSessionId(), s.GetWho(), ""))
+	x.addf("It has %s and %s.", display.Plural(int(s.GetHolds()), "hold"), display.Plural(int(s.GetWaits()), "wait"))
 	switch {
 	case s.GetRevoked():
-		x.addf("It was revoked and cannot renew its lease. The session and all its holds expire in %s.", humanize.Duration(left))
+		x.addf("It was revoked and cannot renew its lease. The session and all its holds expire in %s.", display.Duration(left))
 		x.Command = withNow(x.Command)
-		x.addf("Wait %s, or end it immediately: %s", humanize.Duration(left), x.Command)
+		x.addf("Wait %s, or end it immediately: %s", display.Duration(left), x.Command)
 		return x
-	case humanize.SessionMayBeDead(s):
-		x.addf("It may be dead: it missed a renewal, and its %s lease expires in %s.", humanize.Duration(ttl), humanize.Duration(left))
+	case display.SessionMayBeDead(s):
+		x.addf("It may be dead: it missed a renewal, and its %s lease expires in %s.", display.Duration(ttl), display.Duration(left))
 	default:
-		x.addf("It is alive: its %s lease expires in %s unless renewed.", humanize.Duration(ttl), humanize.Duration(left))
+		x.addf("It is alive: its %s lease expires in %s unless renewed.", display.Duration(ttl), display.Duration(left))
 	}
 	x.addf("To revoke the session and all its holds: %s", x.Command)
 	return x
@@ -293,7 +293,7 @@ func (e *explainer) explainSession(s *coordv1.Session) *explanation {
 // revokeCommand returns the command line that revokes a session, including this invocation's connection
 // flags.
 func (e *explainer) revokeCommand(session uint64) string {
-	return e.CommandPrefix() + "session revoke " + humanize.SessionID(session)
+	return e.CommandPrefix() + "session revoke " + display.SessionID(session)
 }
 
 // withNow adds --now to the result of revokeCommand.
@@ -313,7 +313,7 @@ type explanation struct {
 	Command   string            `json:"command,omitempty"` // revokes the hold or its session
 
 	desc *coordv1.Description // nil if nobody holds the object or waits for it
-	set  *humanize.ShardSet
+	set  *display.ShardSet
 }
 
 type holdTimesJSON struct {

@@ -4,32 +4,32 @@ import (
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // addAdvice suggests what to do about an object's first holder.
-func (e *explainer) addAdvice(x *explanation, d *coordv1.Description, findings []humanize.Finding) {
+func (e *explainer) addAdvice(x *explanation, d *coordv1.Description, findings []display.Finding) {
 	p := d.GetHolders()[0]
-	blocked := slices.IndexFunc(findings, func(f humanize.Finding) bool {
+	blocked := slices.IndexFunc(findings, func(f display.Finding) bool {
 		return f.WaitsFor != nil && grantedInTurn(f.WaitsFor.GetKind()) && f.Holder.GetSessionId() == p.GetSessionId()
 	})
 	switch unlock := e.unlockLine(d, p); {
 	case p.GetDelayed() != nil && unlock != "":
 		x.Command = unlock + " --now"
-		x.addf("Wait %s, or skip the delay if you are sure that it is no longer needed: %s", humanize.Duration(p.GetDelayed().AsDuration()), x.Command)
+		x.addf("Wait %s, or skip the delay if you are sure that it is no longer needed: %s", display.Duration(p.GetDelayed().AsDuration()), x.Command)
 	case p.GetDelayed() != nil:
-		x.addf("Wait %s.", humanize.Duration(p.GetDelayed().AsDuration()))
+		x.addf("Wait %s.", display.Duration(p.GetDelayed().AsDuration()))
 	case p.GetRedis():
 		e.addKeyAdvice(x, p)
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && d.GetHeld() < d.GetLimit() && d.GetWaiting() == 0 && x.PartOf == "":
-		x.addf("You can acquire %s immediately.", humanize.Plural(int(d.GetLimit()-d.GetHeld()), "permit"))
+		x.addf("You can acquire %s immediately.", display.Plural(int(d.GetLimit()-d.GetHeld()), "permit"))
 	case unlock != "" && p.GetRevoked():
 		x.Command = unlock + " --now"
 		x.addf("Wait for the client to release it, or end the hold immediately, even if the holder is still writing: %s", x.Command)
-	case blocked >= 0 && !humanize.MayBeDead(p):
+	case blocked >= 0 && !display.MayBeDead(p):
 		next := findings[blocked].WaitsFor
-		x.addf("Find out what is blocking the holder: %sexplain %s %s", e.CommandPrefix(), humanize.Kind(next.GetKind()), shell.Operand(next.GetName()))
+		x.addf("Find out what is blocking the holder: %sexplain %s %s", e.CommandPrefix(), display.Kind(next.GetKind()), shell.Operand(next.GetName()))
 	case unlock != "":
 		x.Command = unlock
 		x.addf("Wait, or revoke the hold: %s", x.Command)
@@ -50,6 +50,6 @@ func (e *explainer) addUnheldAdvice(x *explanation, d *coordv1.Description) {
 	case d.GetKind() == coordv1.Kind_KIND_ONCE && d.GetDueIn() != nil:
 		x.addf("The function can run again after its result expires. To delete the result now, run: %sdelete once %s", e.CommandPrefix(), name)
 	case d.GetStored():
-		x.addf("The object is kept until it is deleted. To delete it, run: %sdelete %s %s", e.CommandPrefix(), humanize.Kind(d.GetKind()), name)
+		x.addf("The object is kept until it is deleted. To delete it, run: %sdelete %s %s", e.CommandPrefix(), display.Kind(d.GetKind()), name)
 	}
 }

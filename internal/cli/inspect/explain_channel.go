@@ -6,26 +6,26 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // This file explains channels. Throughout, the queue status q is nil if the channel has no buffer, or if the node is
 // too old to report one.
 
 // addChannelState describes a channel's retry policy, its jobs and its clients.
-func (x *explanation) addChannelState(d *coordv1.Description, q *coordv1.QueueStatus, findings []humanize.Finding) {
+func (x *explanation) addChannelState(d *coordv1.Description, q *coordv1.QueueStatus, findings []display.Finding) {
 	if p := d.GetRetryPolicy(); p != nil {
-		x.addf("Its retry policy allows %s.", humanize.RetryPolicy(p))
+		x.addf("Its retry policy allows %s.", display.RetryPolicy(p))
 	}
-	x.Sentences = append(x.Sentences, humanize.QueueActivity(q)...)
+	x.Sentences = append(x.Sentences, display.QueueActivity(q)...)
 	if d.GetDelayed() > 0 {
-		x.addf("The next delayed element can be received in %s.", humanize.Duration(d.GetDueIn().AsDuration()))
+		x.addf("The next delayed element can be received in %s.", display.Duration(d.GetDueIn().AsDuration()))
 	}
 	for _, p := range longestFirst(d.GetHolders())[:min(len(d.GetHolders()), maxHoldersExplained)] {
-		x.addf("%s has been running a job%s.", humanize.Party(p), sinceText(p))
+		x.addf("%s has been running a job%s.", display.Party(p), sinceText(p))
 		for _, f := range findings {
-			if f.Holder == p && f.WaitsFor == nil && f.Severity > humanize.Detail {
+			if f.Holder == p && f.WaitsFor == nil && f.Severity > display.Detail {
 				x.addf("%s", f.Text)
 			}
 		}
@@ -33,7 +33,7 @@ func (x *explanation) addChannelState(d *coordv1.Description, q *coordv1.QueueSt
 	for _, side := range []coordv1.Side{coordv1.Side_SIDE_SEND, coordv1.Side_SIDE_RECEIVE} {
 		waiters := slices.DeleteFunc(slices.Clone(d.GetWaiters()), func(p *coordv1.Party) bool { return p.GetSide() != side })
 		if len(waiters) > 0 && (q == nil || side == coordv1.Side_SIDE_SEND) { // QueueActivity counts the receivers
-			x.addFirstWaiter(max(len(waiters), int(q.GetWaitingSenders())), " to "+humanize.Side(side), waiters[0], "")
+			x.addFirstWaiter(max(len(waiters), int(q.GetWaitingSenders())), " to "+display.Side(side), waiters[0], "")
 		}
 	}
 }
@@ -47,13 +47,13 @@ func longestFirst(holders []*coordv1.Party) []*coordv1.Party {
 // addChannelAdvice reports the problems of a channel's queue, each followed by the commands that solve it.
 func (e *explainer) addChannelAdvice(x *explanation, d *coordv1.Description, q *coordv1.QueueStatus) {
 	a := channelAdvisor{x, e.CommandPrefix(), d}
-	problems := humanize.DiagnoseQueue(q)
+	problems := display.DiagnoseQueue(q)
 	for _, f := range problems {
 		x.addf("%s %s", f.Text, f.Advice)
 		a.addCommands(f.Problem, q)
 	}
 	a.addDeadLetterSources()
-	if holders := longestFirst(d.GetHolders()); len(holders) > 0 && holders[0].GetFor().AsDuration() > humanize.SlowJob {
+	if holders := longestFirst(d.GetHolders()); len(holders) > 0 && holders[0].GetFor().AsDuration() > display.SlowJob {
 		if x.Command = e.unlockLine(d, holders[0]); x.Command != "" {
 			x.addf("If the longest-running job hangs, interrupt it, which counts as a failed attempt: %s", x.Command)
 		}
@@ -62,7 +62,7 @@ func (e *explainer) addChannelAdvice(x *explanation, d *coordv1.Description, q *
 	case d.GetLimit() > 0 && q == nil:
 		a.addOldNodeAdvice()
 	case dead != q.GetDeadLetter():
-		x.addf("Its dead letters are not counted, because you lack read permission on channel %s.", humanize.QuoteFull(dead))
+		x.addf("Its dead letters are not counted, because you lack read permission on channel %s.", display.QuoteFull(dead))
 	case problems != nil:
 	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_CHANNEL_CLOSED && d.GetHeld() == 0:
 		a.suggest("It is closed and empty, and is kept until it is deleted. To delete it", "delete channel", d.GetName(), "")
@@ -111,16 +111,16 @@ func (a channelAdvisor) addOldNodeAdvice() {
 	}
 }
 
-func (a channelAdvisor) addCommands(problem humanize.QueueProblem, q *coordv1.QueueStatus) {
+func (a channelAdvisor) addCommands(problem display.QueueProblem, q *coordv1.QueueStatus) {
 	name := a.d.GetName()
 	switch problem {
-	case humanize.NoWorkers:
+	case display.NoWorkers:
 		a.suggest("To list the jobs", "job ls", name, "")
 		a.suggestWorker("To start a worker from a shell", name)
-	case humanize.WorkersBusy:
+	case display.WorkersBusy:
 		a.suggest("To list the running jobs", "job ls --state running", name, "")
 		a.suggestWorker("To add a worker from a shell", name)
-	case humanize.Failing:
+	case display.Failing:
 		a.suggest("To list the jobs and their attempts", "job ls", name, "")
 		if q.GetDelayed() > 0 {
 			a.suggest("To list only the delayed ones", "job ls --state delayed", name, "")
@@ -129,9 +129,9 @@ func (a channelAdvisor) addCommands(problem humanize.QueueProblem, q *coordv1.Qu
 		if a.d.GetRetryPolicy() == nil {
 			a.suggest("Without a retry policy, a job is retried forever. To make it a dead letter instead", a.withCodec("retry-policy --max-attempts 5"), name, "")
 		}
-	case humanize.DeadLetters:
+	case display.DeadLetters:
 		a.addDeadLetterCommands(q)
-	case humanize.QueueFull:
+	case display.QueueFull:
 		if a.d.GetHeld() >= a.d.GetLimit() {
 			a.suggest("To raise the capacity", "send --resize N", name, "")
 		}
@@ -168,8 +168,8 @@ func (a channelAdvisor) addDeadLetterSources() {
 			continue
 		}
 		seen[source] = true
-		a.x.addf("The first dead letter from channel %s failed after %s:", humanize.QuoteFull(source), humanize.Plural(int(l.GetAttempts()), "attempt"))
-		a.x.Sentences = append(a.x.Sentences, humanize.Blockquote(cmp.Or(l.GetReason(), "no reason was given"))...)
+		a.x.addf("The first dead letter from channel %s failed after %s:", display.QuoteFull(source), display.Plural(int(l.GetAttempts()), "attempt"))
+		a.x.Sentences = append(a.x.Sentences, display.Blockquote(cmp.Or(l.GetReason(), "no reason was given"))...)
 		a.suggest("To see the state of that queue", "explain channel", source, "")
 		a.suggest("When the cause is fixed, send the dead letters back", "redrive", source, "")
 	}

@@ -10,8 +10,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // findShards implements "explain shards NAME". It assumes that the named semaphore is a shard set, without checking.
@@ -20,7 +20,7 @@ func (e *explainer) findShards(ctx context.Context) (*explanation, error) {
 	if err != nil && !isNotFound(err) && !isRefused(err) {
 		return nil, err
 	}
-	parts := humanize.ShardParts{Name: e.name, Semaphore: r.GetDescription(), SemaphoreHidden: isRefused(err)}
+	parts := display.ShardParts{Name: e.name, Semaphore: r.GetDescription(), SemaphoreHidden: isRefused(err)}
 	if err := e.listShards(ctx, &parts); err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (e *explainer) findShards(ctx context.Context) (*explanation, error) {
 
 // asShards explains an object as a shard set. It returns nil if the object is not one.
 func (e *explainer) asShards(ctx context.Context, d *coordv1.Description) (*explanation, error) {
-	parts := humanize.ShardParts{Name: e.name, Semaphore: d}
+	parts := display.ShardParts{Name: e.name, Semaphore: d}
 	if d.GetKind() != coordv1.Kind_KIND_SEMAPHORE || !parts.InUse() && !e.nodeKnowsSet(ctx) {
 		return nil, nil
 	}
@@ -58,7 +58,7 @@ func (e *explainer) nodeKnowsSet(ctx context.Context) (known bool) {
 }
 
 // listShards fetches the shard set's elections and stores them in parts.
-func (e *explainer) listShards(ctx context.Context, parts *humanize.ShardParts) (err error) {
+func (e *explainer) listShards(ctx context.Context, parts *display.ShardParts) (err error) {
 	parts.Elections, err = e.nodes.ListShards(ctx, e.action, e.name)
 	if parts.ElectionsHidden = isRefused(err); parts.ElectionsHidden {
 		return nil
@@ -72,8 +72,8 @@ func isRefused(err error) bool {
 }
 
 // explainShards explains a shard set. It returns nil if parts cannot form one.
-func explainShards(parts humanize.ShardParts) *explanation {
-	s := humanize.NewShardSet(parts)
+func explainShards(parts display.ShardParts) *explanation {
+	s := display.NewShardSet(parts)
 	if s == nil {
 		return nil
 	}
@@ -81,7 +81,7 @@ func explainShards(parts humanize.ShardParts) *explanation {
 	if x.desc != nil {
 		x.Object = new(newDescriptionJSON(x.desc, nil, nil))
 	}
-	x.addf("The set %s has %s.", humanize.QuoteFull(s.Name), s.Summary())
+	x.addf("The set %s has %s.", display.QuoteFull(s.Name), s.Summary())
 	for _, f := range s.Findings() {
 		x.addf("%s", f.Text)
 	}
@@ -90,7 +90,7 @@ func explainShards(parts humanize.ShardParts) *explanation {
 
 // membersTable returns a blank line followed by a table of the set's members. It returns "" if s is nil or has no
 // members.
-func membersTable(s *humanize.ShardSet) string {
+func membersTable(s *display.ShardSet) string {
 	if s == nil || len(s.Members) == 0 {
 		return ""
 	}
@@ -105,10 +105,10 @@ func membersTable(s *humanize.ShardSet) string {
 // one of its elections. It reports whether the object belongs to a set.
 func (e *explainer) addSet(x *explanation, d *coordv1.Description, past []*coordv1.PastHold) bool {
 	command := e.CommandPrefix() + "explain shards "
-	if set, shard, n := humanize.ShardOfObject(d, past); n > 0 {
+	if set, shard, n := display.ShardOfObject(d, past); n > 0 {
 		x.PartOf = set
-		x.addf("It is shard %d of the set %s, which has %s. To see the whole set: %s", shard, humanize.QuoteFull(set), humanize.Plural(n, "shard"), command+shell.Operand(set))
-	} else if (humanize.ShardParts{Semaphore: d}).InUse() {
+		x.addf("It is shard %d of the set %s, which has %s. To see the whole set: %s", shard, display.QuoteFull(set), display.Plural(n, "shard"), command+shell.Operand(set))
+	} else if (display.ShardParts{Semaphore: d}).InUse() {
 		x.PartOf = d.GetName()
 		x.addf("Its holders are the workers of a shard set. To see the whole set: %s", command+shell.Operand(d.GetName()))
 	}
@@ -118,7 +118,7 @@ func (e *explainer) addSet(x *explanation, d *coordv1.Description, past []*coord
 // watchShards implements "explain shards NAME -w". It watches the shards' owners or, if the user may not
 // read those, the set's workers.
 func (e *explainer) watchShards(ctx context.Context) error {
-	var parts humanize.ShardParts
+	var parts display.ShardParts
 	if err := e.listShards(ctx, &parts); err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (e *explainer) displayShards(ctx context.Context, revision uint64) (renderi
 	switch {
 	case isNotFound(err):
 		x = new(explanation)
-		x.addf("There is no shard set %s.", humanize.QuoteFull(e.name))
+		x.addf("There is no shard set %s.", display.QuoteFull(e.name))
 	case err != nil:
 		return rendering{}, err
 	default:

@@ -7,7 +7,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // maxHoldersExplained is the maximum number of holders that are described individually.
@@ -27,7 +27,7 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, waits *coordv1.Get
 		x.explainLimiter(r)
 		return x
 	}
-	findings := humanize.Diagnose(r, humanize.Graphs{Waits: waits, Contention: graph, Names: objectsText})
+	findings := display.Diagnose(r, display.Graphs{Waits: waits, Contention: graph, Names: objectsText})
 	x.addf("%s", holderSentence(d))
 	isChannel := d.GetKind() == coordv1.Kind_KIND_CHAN
 	if isChannel {
@@ -64,15 +64,15 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, waits *coordv1.Get
 
 // holderSentence returns the opening sentence: who holds the object, or what it contains.
 func holderSentence(d *coordv1.Description) string {
-	object := humanize.Kind(d.GetKind()) + " " + humanize.QuoteFull(d.GetName())
+	object := display.Kind(d.GetKind()) + " " + display.QuoteFull(d.GetName())
 	n := len(d.GetHolders())
 	switch {
 	case !grantedInTurn(d.GetKind()):
-		return capitalize(object) + ": " + humanize.Condition(d) + "."
+		return capitalize(object) + ": " + display.Condition(d) + "."
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && n == 0:
 		return fmt.Sprintf("No permits of %s are held; its limit is %d.", object, d.GetLimit())
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE:
-		return fmt.Sprintf("%d of %s of %s are held.", d.GetHeld(), humanize.Plural(int(d.GetLimit()), "permit"), object)
+		return fmt.Sprintf("%d of %s of %s are held.", d.GetHeld(), display.Plural(int(d.GetLimit()), "permit"), object)
 	case n == 0:
 		return "Nobody holds " + object + "."
 	case n > 1:
@@ -87,15 +87,15 @@ func holderSentence(d *coordv1.Description) string {
 		return capitalize(object) + " is not held, but cannot be acquired during its lock-delay or minimum hold."
 	}
 	if p.GetPolling() {
-		return capitalize(object) + " is reserved for " + humanize.Party(p) + "," + sinceText(p) + "."
+		return capitalize(object) + " is reserved for " + display.Party(p) + "," + sinceText(p) + "."
 	}
 	s := capitalize(object) + " is " + verb
 	if p.GetShared() {
 		s += " in shared mode"
 	}
-	s += " by " + humanize.Party(p)
+	s += " by " + display.Party(p)
 	if v := p.GetValue(); v != "" {
-		s += " with the value " + humanize.Quote(v)
+		s += " with the value " + display.Quote(v)
 	}
 	return s + "," + sinceText(p) + "."
 }
@@ -111,7 +111,7 @@ func permitsText(p *coordv1.Party) string {
 		s = " with slots " + slots
 	}
 	if p.GetGroup() != "" {
-		s += " for group " + humanize.Quote(p.GetGroup())
+		s += " for group " + display.Quote(p.GetGroup())
 	}
 	return s
 }
@@ -119,23 +119,23 @@ func permitsText(p *coordv1.Party) string {
 // sinceText returns when a hold began, and how long ago that was.
 func sinceText(p *coordv1.Party) string {
 	held := p.GetFor().AsDuration()
-	return " since " + clockTime(time.Now().Add(-held)) + " (" + humanize.Duration(held) + ")"
+	return " since " + clockTime(time.Now().Add(-held)) + " (" + display.Duration(held) + ")"
 }
 
 // addHolders describes the first few holders. Each description is followed by any findings about that
 // holder.
-func (x *explanation) addHolders(d *coordv1.Description, findings []humanize.Finding) {
+func (x *explanation) addHolders(d *coordv1.Description, findings []display.Finding) {
 	for i, p := range d.GetHolders() {
 		switch kind := d.GetKind(); {
 		case i == maxHoldersExplained:
-			x.addf("To see %s, use coordctl describe.", humanize.Plural(len(d.GetHolders())-i, "more holder"))
+			x.addf("To see %s, use coordctl describe.", display.Plural(len(d.GetHolders())-i, "more holder"))
 			return
 		case p.GetDelayed() != nil:
-			x.addf("The last holder was %s.", humanize.Party(p))
+			x.addf("The last holder was %s.", display.Party(p))
 		case !grantedInTurn(kind):
-			x.addf("%s has been running the function%s.", humanize.Party(p), sinceText(p))
+			x.addf("%s has been running the function%s.", display.Party(p), sinceText(p))
 		case kind == coordv1.Kind_KIND_SEMAPHORE || len(d.GetHolders()) > 1:
-			x.addf("%s has held it%s%s.", humanize.Party(p), permitsText(p), sinceText(p))
+			x.addf("%s has held it%s%s.", display.Party(p), permitsText(p), sinceText(p))
 		}
 		if grantedInTurn(d.GetKind()) && !p.GetRedis() && p.GetDelayed() == nil {
 			x.addNote(p)
@@ -151,7 +151,7 @@ func (x *explanation) addHolders(d *coordv1.Description, findings []humanize.Fin
 // addNote adds the holder's note, in which a non-Redis client can explain why it holds the object.
 func (x *explanation) addNote(p *coordv1.Party) {
 	if note := p.GetNote(); note != "" {
-		x.addf("The holder's note: %s.", strings.TrimSuffix(humanize.Sanitize(note), "."))
+		x.addf("The holder's note: %s.", strings.TrimSuffix(display.Sanitize(note), "."))
 	} else {
 		x.addf("The holder did not leave a note.")
 	}
@@ -178,9 +178,9 @@ func (x *explanation) addQueue(d *coordv1.Description) {
 	what := ""
 	switch d.GetKind() {
 	case coordv1.Kind_KIND_SEMAPHORE:
-		what = " for " + humanize.Plural(int(first.GetCount()), "permit")
+		what = " for " + display.Plural(int(first.GetCount()), "permit")
 	case coordv1.Kind_KIND_LIMITER:
-		what = " for " + humanize.Plural(int(first.GetCount()), "token")
+		what = " for " + display.Plural(int(first.GetCount()), "token")
 	default:
 	}
 	x.addFirstWaiter(int(n), "", first, what)
@@ -208,7 +208,7 @@ func (x *explanation) addGroups(d *coordv1.Description) {
 	for _, g := range groups[:min(len(groups), maxGroupsExplained)] {
 		name := "without a group"
 		if g != "" {
-			name = "from " + humanize.Quote(g)
+			name = "from " + display.Quote(g)
 		}
 		counts = append(counts, fmt.Sprintf("%d %s", waiters[g], name))
 	}
@@ -221,10 +221,10 @@ func (x *explanation) addFirstWaiter(n int, toDo string, first *coordv1.Party, w
 	if n > 1 {
 		separator = ". The first is"
 	}
-	x.addf("%s waiting%s%s %s, which has waited %s%s.", clientsAre(n), toDo, separator, humanize.Party(first), humanize.Duration(first.GetFor().AsDuration()), what)
+	x.addf("%s waiting%s%s %s, which has waited %s%s.", clientsAre(n), toDo, separator, display.Party(first), display.Duration(first.GetFor().AsDuration()), what)
 }
 
-func clientsAre(n int) string { return humanize.Plural(n, "client") + " " + app.IsAre(n) }
+func clientsAre(n int) string { return display.Plural(n, "client") + " " + app.IsAre(n) }
 
 // addForecast estimates the wait times from recent holds.
 func (x *explanation) addForecast(r *coordv1.ExplainObjectResponse) {
@@ -248,22 +248,22 @@ func expectedWaitsText(r *coordv1.ExplainObjectResponse, verb string) string {
 	var all []string
 	waits := r.GetExpectedWaits()
 	if len(waits) > 0 {
-		all = append(all, "the first waiter "+verb+" in "+humanize.Approximately(waits[0].AsDuration()))
+		all = append(all, "the first waiter "+verb+" in "+display.Approximately(waits[0].AsDuration()))
 	}
 	if n := len(waits); n > 1 {
-		all = append(all, fmt.Sprintf("waiter %d in %s", n, humanize.Approximately(waits[n-1].AsDuration())))
+		all = append(all, fmt.Sprintf("waiter %d in %s", n, display.Approximately(waits[n-1].AsDuration())))
 	}
-	all = append(all, "a new waiter "+verb+" in "+humanize.Approximately(r.GetExpectedWaitOfNext().AsDuration()))
+	all = append(all, "a new waiter "+verb+" in "+display.Approximately(r.GetExpectedWaitOfNext().AsDuration()))
 	return strings.Join(all, "; ")
 }
 
 func (x *explanation) addHoldTimes(t *coordv1.HoldTimes) {
 	if t.GetCount() == 1 {
-		x.addf("The last hold lasted %s.", humanize.Duration(t.GetLongest().AsDuration()))
+		x.addf("The last hold lasted %s.", display.Duration(t.GetLongest().AsDuration()))
 		return
 	}
 	x.addf("Duration of the last %d holds: median %s, 90th percentile %s, maximum %s.", t.GetCount(),
-		humanize.Duration(t.GetMedian().AsDuration()), humanize.Duration(t.GetP90().AsDuration()), humanize.Duration(t.GetLongest().AsDuration()))
+		display.Duration(t.GetMedian().AsDuration()), display.Duration(t.GetP90().AsDuration()), display.Duration(t.GetLongest().AsDuration()))
 }
 
 // overdue reports whether every current hold has lasted longer than the 90th percentile of recent holds.

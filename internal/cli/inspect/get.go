@@ -14,7 +14,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/admin"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // pageSize is the number of objects to fetch per call. coordctl keeps only one page in memory, however
@@ -74,7 +74,7 @@ Exit codes: 0 success (even if the list is empty), 3 NAME not found.`,
 			if len(args) == 2 && args[1] == "" {
 				return app.UsageError(cmd, "NAME is empty")
 			}
-			g := &getter{App: a, resources: resources, names: app.ParsePattern(args[1:]), action: strings.Join(append([]string{"get", args[0]}, humanize.QuoteAll(args[1:])...), " ")}
+			g := &getter{App: a, resources: resources, names: app.ParsePattern(args[1:]), action: strings.Join(append([]string{"get", args[0]}, display.QuoteAll(args[1:])...), " ")}
 			if watch && !resources[0].IsObject() {
 				return app.UsageError(cmd, "-w is not supported for "+resources[0].Plural)
 			}
@@ -207,7 +207,7 @@ func notFoundFailure(ctx context.Context, n *app.Nodes, action, name string, res
 		}
 	}
 	if similar := app.Nearest(name, names); len(similar) > 0 {
-		f.Hint = "did you mean " + strings.Join(humanize.QuoteAll(similar), " or ") + "?"
+		f.Hint = "did you mean " + strings.Join(display.QuoteAll(similar), " or ") + "?"
 	}
 	return f
 }
@@ -251,7 +251,7 @@ type objectJSON struct {
 
 func newObjectJSON(o *coordv1.ObjectSummary) *objectJSON {
 	return &objectJSON{
-		Kind: humanize.Kind(o.GetKind()), Name: o.GetName(), Holder: newPartyJSON(o.GetHolder()),
+		Kind: display.Kind(o.GetKind()), Name: o.GetName(), Holder: newPartyJSON(o.GetHolder()),
 		Holders: o.GetHolders(), Waiting: o.GetWaiting(), Limit: o.GetLimit(), Held: o.GetHeld(),
 		State: stateName(o.GetState()), Bucket: newBucketJSON(o.GetBucket(), o.GetTokens()),
 		Delayed: o.GetDelayed(), SetAside: o.GetSetAside(),
@@ -317,23 +317,23 @@ func (t *objectTable) addObject(o *coordv1.ObjectSummary) {
 	}
 	wide := []string{"-", "-", "-", "-", "-", "-"}
 	if h := o.GetHolder(); h != nil {
-		holder, held = holderText(t.app, h, o.GetHolders()), humanize.Duration(h.GetFor().AsDuration())
+		holder, held = holderText(t.app, h, o.GetHolders()), display.Duration(h.GetFor().AsDuration())
 		switch {
 		case h.GetDelayed() != nil:
-			held += ", free in " + humanize.Duration(h.GetDelayed().AsDuration())
+			held += ", free in " + display.Duration(h.GetDelayed().AsDuration())
 		case h.GetPolling():
 			held += ", reserved"
-		case !humanize.HasLease(h):
+		case !display.HasLease(h):
 			held += ", no TTL"
 		case h.GetRedis():
-			held += ", expires in " + humanize.Duration(humanize.LeaseLeft(h))
+			held += ", expires in " + display.Duration(display.LeaseLeft(h))
 		}
 		wide = []string{
-			humanize.SessionID(h.GetSessionId()), cmp.Or(formatNonZero(h.GetToken()), "-"), leaseCell(h, h.GetTtl().AsDuration()),
+			display.SessionID(h.GetSessionId()), cmp.Or(formatNonZero(h.GetToken()), "-"), leaseCell(h, h.GetTtl().AsDuration()),
 			renewedCell(h), t.app.ShortenText(h.GetValue()), t.app.ShortenText(h.GetNote()),
 		}
 	}
-	t.addCells(humanize.Kind(o.GetKind()), t.app.ShortenName(o.GetName()), holder, held, strconv.FormatInt(o.GetWaiting(), 10), permits, humanize.Contents(o), wide)
+	t.addCells(display.Kind(o.GetKind()), t.app.ShortenName(o.GetName()), holder, held, strconv.FormatInt(o.GetWaiting(), 10), permits, display.Contents(o), wide)
 }
 
 // holderText describes h, which is one of an object's n holders.

@@ -11,7 +11,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // maxGraphEdges is the maximum number of wait graph edges to request from a node.
@@ -19,7 +19,7 @@ const maxGraphEdges = 4_096
 
 // graphCommand implements "get --graph".
 func graphCommand(a *app.App, cmd *cobra.Command, args []string, watch bool) error {
-	g := &graphPrinter{App: a, req: &coordv1.GetWaitGraphRequest{Limit: maxGraphEdges}, action: strings.Join(append([]string{"get --graph"}, humanize.QuoteAll(args)...), " ")}
+	g := &graphPrinter{App: a, req: &coordv1.GetWaitGraphRequest{Limit: maxGraphEdges}, action: strings.Join(append([]string{"get --graph"}, display.QuoteAll(args)...), " ")}
 	switch {
 	case watch:
 		return app.UsageError(cmd, "--graph and -w cannot be combined")
@@ -49,7 +49,7 @@ func graphCommand(a *app.App, cmd *cobra.Command, args []string, watch bool) err
 	c := fetchContention(cmd.Context(), nodes, g.action, g.req.GetKind(), g.req.GetName())
 	if len(args) == 0 {
 		g.deadlocks = c.deadlocks()
-	} else if f := (humanize.Graphs{Contention: c.GetContentionResponse}).Deadlock(&coordv1.Description{Kind: g.req.GetKind(), Name: g.req.GetName()}); f.Cycle != 0 {
+	} else if f := (display.Graphs{Contention: c.GetContentionResponse}).Deadlock(&coordv1.Description{Kind: g.req.GetKind(), Name: g.req.GetName()}); f.Cycle != 0 {
 		g.deadlocks = []deadlock{{c, f.Cycle}}
 	}
 	return g.print(r)
@@ -76,7 +76,7 @@ type graphPrinter struct {
 type callID struct{ session, seq uint64 }
 
 func (c callID) String() string {
-	return humanize.SessionID(c.session) + "." + strconv.FormatUint(c.seq, 10)
+	return display.SessionID(c.session) + "." + strconv.FormatUint(c.seq, 10)
 }
 
 func callIDOf(c *coordv1.WaitGraphCall) callID {
@@ -134,10 +134,10 @@ func (g *graphPrinter) print(r *coordv1.GetWaitGraphResponse) error {
 
 // writeWait writes a line for a waiting call, followed by the calls that it is waiting for.
 func (g *graphPrinter) writeWait(b *strings.Builder, graph waitGraph, c *coordv1.WaitGraphCall) {
-	fmt.Fprintf(b, "%s has waited %s for ", partyCell(g.App, c.GetParty()), humanize.Duration(c.GetParty().GetFor().AsDuration()))
+	fmt.Fprintf(b, "%s has waited %s for ", partyCell(g.App, c.GetParty()), display.Duration(c.GetParty().GetFor().AsDuration()))
 	for _, o := range c.GetObjects() {
-		if set, _, n := humanize.ShardOf(o.GetName(), c.GetParty().GetNote()); n > 0 && o.GetKind() == coordv1.Kind_KIND_ELECTION {
-			fmt.Fprintf(b, "any shard of %s\n", humanize.Quote(set))
+		if set, _, n := display.ShardOf(o.GetName(), c.GetParty().GetNote()); n > 0 && o.GetKind() == coordv1.Kind_KIND_ELECTION {
+			fmt.Fprintf(b, "any shard of %s\n", display.Quote(set))
 			return
 		}
 	}
@@ -148,7 +148,7 @@ func (g *graphPrinter) writeWait(b *strings.Builder, graph waitGraph, c *coordv1
 			fmt.Fprintf(b, "  behind %s\n", partyCell(g.App, to.GetParty()))
 			continue
 		}
-		fmt.Fprintf(b, "  %s has been held for %s by %s\n", objectText(e.GetOn()), humanize.Duration(to.GetParty().GetFor().AsDuration()), partyCell(g.App, to.GetParty()))
+		fmt.Fprintf(b, "  %s has been held for %s by %s\n", objectText(e.GetOn()), display.Duration(to.GetParty().GetFor().AsDuration()), partyCell(g.App, to.GetParty()))
 		for _, kept := range graph.from[callIDOf(to)] {
 			next := graph.calls[toOf(kept)]
 			fmt.Fprintf(b, "    until %s gets %s\n", partyCell(g.App, next.GetParty()), objectsText(next.GetObjects()))
@@ -162,16 +162,16 @@ func graphNotes(r *coordv1.GetWaitGraphResponse) (notes []string) {
 		notes = append(notes, "the graph is too large to be shown in full: specify a single object")
 	}
 	if n := r.GetUnsearched(); n > 0 {
-		notes = append(notes, humanize.Plural(int(n), "wait")+" may be deadlocked: the graph was too large to be searched")
+		notes = append(notes, display.Plural(int(n), "wait")+" may be deadlocked: the graph was too large to be searched")
 	}
 	return notes
 }
 
 // objectText formats an object's kind and name, along with the source location that requested it, if known.
 func objectText(r *coordv1.Ref) string {
-	s := humanize.Kind(r.GetKind()) + " " + humanize.Quote(r.GetName())
+	s := display.Kind(r.GetKind()) + " " + display.Quote(r.GetName())
 	if at := r.GetSite(); at != "" && !app.IsOwnSite(at) {
-		s += " (" + humanize.Sanitize(at) + ")"
+		s += " (" + display.Sanitize(at) + ")"
 	}
 	return s
 }
@@ -194,7 +194,7 @@ func graphviz(r *coordv1.GetWaitGraphResponse, notes []string) string {
 		if c.GetWaits() {
 			verb, shape = "waits for", "box"
 		}
-		label := humanize.Party(c.GetParty()) + "\n" + verb + " " + objectsText(c.GetObjects()) + "\n" + humanize.Duration(c.GetParty().GetFor().AsDuration())
+		label := display.Party(c.GetParty()) + "\n" + verb + " " + objectsText(c.GetObjects()) + "\n" + display.Duration(c.GetParty().GetFor().AsDuration())
 		fmt.Fprintf(&b, "\t%q [shape=%s, label=%s];\n", callIDOf(c), shape, quoteDot(label))
 	}
 	for _, e := range r.GetEdges() {
@@ -251,7 +251,7 @@ type refJSON struct {
 }
 
 func newRefJSON(r *coordv1.Ref) refJSON {
-	return refJSON{humanize.Kind(r.GetKind()), r.GetName(), r.GetSite()}
+	return refJSON{display.Kind(r.GetKind()), r.GetName(), r.GetSite()}
 }
 
 func newGraphJSON(r *coordv1.GetWaitGraphResponse) graphJSON {
@@ -262,8 +262,8 @@ func newGraphJSON(r *coordv1.GetWaitGraphResponse) graphJSON {
 	for _, c := range r.GetCalls() {
 		p := c.GetParty()
 		call := graphCallJSON{
-			ID: callIDOf(c).String(), Waits: c.GetWaits(), Session: humanize.SessionID(c.GetParty().GetSessionId()),
-			Who: humanize.Process(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis()), Principal: p.GetWho().GetPrincipal(),
+			ID: callIDOf(c).String(), Waits: c.GetWaits(), Session: display.SessionID(c.GetParty().GetSessionId()),
+			Who: display.Process(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis()), Principal: p.GetWho().GetPrincipal(),
 			Note: c.GetParty().GetNote(), For: formatMillis(c.GetParty().GetFor().AsDuration()),
 			Objects: []refJSON{},
 		}

@@ -8,7 +8,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // watch implements "get -w".
@@ -65,7 +65,7 @@ func (g *getter) printPresent(ctx context.Context, only *coordv1.Description) er
 			return t.addPage(page)
 		}
 		for _, o := range page {
-			if err := g.PrintJSONLine(changeJSON{Type: "present", Kind: humanize.Kind(o.GetKind()), Name: o.GetName(), Object: newObjectJSON(o)}); err != nil {
+			if err := g.PrintJSONLine(changeJSON{Type: "present", Kind: display.Kind(o.GetKind()), Name: o.GetName(), Object: newObjectJSON(o)}); err != nil {
 				return err
 			}
 		}
@@ -106,7 +106,7 @@ func (g *getter) printChange(c *coordv1.ObjectChange) error {
 	if g.Output == app.FormatJSON {
 		return g.PrintJSONLine(newChangeJSON(c))
 	}
-	return g.PrintText(fmt.Sprintf("#%d %s %s: %s\n", c.GetRevision(), humanize.Kind(c.GetKind()), g.ShortenName(c.GetName()), changeText(g.App, c)))
+	return g.PrintText(fmt.Sprintf("#%d %s %s: %s\n", c.GetRevision(), display.Kind(c.GetKind()), g.ShortenName(c.GetName()), changeText(g.App, c)))
 }
 
 // changeJSON is one line of the output of "get -w -o json".
@@ -138,9 +138,9 @@ func newChangeJSON(c *coordv1.ObjectChange) changeJSON {
 	v := changeJSON{
 		Type:      enumName(c.GetType().String(), "CHANGE_TYPE_"),
 		Revision:  strconv.FormatUint(c.GetRevision(), 10),
-		Kind:      humanize.Kind(c.GetKind()),
+		Kind:      display.Kind(c.GetKind()),
 		Name:      c.GetName(),
-		Session:   humanize.SessionID(c.GetSessionId()),
+		Session:   display.SessionID(c.GetSessionId()),
 		WhoName:   c.GetWho().GetName(),
 		Metadata:  c.GetWho().GetMetadata(),
 		Principal: c.GetWho().GetPrincipal(),
@@ -173,14 +173,14 @@ func changeText(a *app.App, c *coordv1.ObjectChange) string {
 	case coordv1.ChangeType_CHANGE_TYPE_GRANTED:
 		return grantText(c, by)
 	case coordv1.ChangeType_CHANGE_TYPE_ENDED, coordv1.ChangeType_CHANGE_TYPE_DELAYED:
-		verb, reason := humanize.Ending(c.GetKind(), c.GetEndReason())
-		s := heldPart(c) + verb + " by " + by + " after " + humanize.Duration(c.GetHeld().AsDuration())
+		verb, reason := display.Ending(c.GetKind(), c.GetEndReason())
+		s := heldPart(c) + verb + " by " + by + " after " + display.Duration(c.GetHeld().AsDuration())
 		if reason != "" {
 			s += ": " + reason
 		}
 		return s + delayText(c)
 	case coordv1.ChangeType_CHANGE_TYPE_PROCLAIMED:
-		return "value set to " + humanize.Quote(c.GetValue()) + " by " + by
+		return "value set to " + display.Quote(c.GetValue()) + " by " + by
 	case coordv1.ChangeType_CHANGE_TYPE_RESIZED:
 		return resizeText(c)
 	case coordv1.ChangeType_CHANGE_TYPE_STORED:
@@ -230,7 +230,7 @@ func resizeText(c *coordv1.ObjectChange) string {
 func heldPart(c *coordv1.ObjectChange) string {
 	switch c.GetKind() {
 	case coordv1.Kind_KIND_SEMAPHORE:
-		return humanize.Plural(int(c.GetCount()), "permit") + " "
+		return display.Plural(int(c.GetCount()), "permit") + " "
 	case coordv1.Kind_KIND_CHAN:
 		return "an element "
 	default:
@@ -251,10 +251,10 @@ func grantText(c *coordv1.ObjectChange, by string) string {
 		s += ", shared"
 	}
 	if c.GetValue() != "" {
-		s += ", with value " + humanize.Quote(c.GetValue())
+		s += ", with value " + display.Quote(c.GetValue())
 	}
 	if d := c.GetWaited().AsDuration(); d > 0 {
-		s += " after " + humanize.Duration(d)
+		s += " after " + display.Duration(d)
 	}
 	if t := c.GetToken(); t != 0 {
 		s += ", token " + formatNonZero(t)

@@ -12,8 +12,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 func jobCommand(a *app.App) *cobra.Command {
@@ -70,9 +70,9 @@ type removal struct {
 }
 
 func removeJobs(ctx context.Context, a *app.App, n *app.Nodes, channel string, ids []string) error {
-	action, missing := "job rm "+humanize.Quote(channel), 0
+	action, missing := "job rm "+display.Quote(channel), 0
 	for i, id := range ids {
-		r, err := removeJob(ctx, n, action+" "+humanize.Quote(id), channel, id)
+		r, err := removeJob(ctx, n, action+" "+display.Quote(id), channel, id)
 		if r != nil {
 			if err := r.print(a); err != nil {
 				return err
@@ -82,7 +82,7 @@ func removeJobs(ctx context.Context, a *app.App, n *app.Nodes, channel string, i
 			missing++
 		} else if err != nil {
 			if f, ok := errors.AsType[*app.Failure](err); ok && i+1 < len(ids) {
-				f.Reason += fmt.Sprintf(" (%s not tried)", humanize.Plural(len(ids)-i-1, "later job"))
+				f.Reason += fmt.Sprintf(" (%s not tried)", display.Plural(len(ids)-i-1, "later job"))
 			}
 			return err
 		}
@@ -91,7 +91,7 @@ func removeJobs(ctx context.Context, a *app.App, n *app.Nodes, channel string, i
 		return nil
 	}
 	return &app.Failure{
-		Action: action, Reason: humanize.Plural(missing, "job") + " not found", Code: app.ExitNotFound,
+		Action: action, Reason: display.Plural(missing, "job") + " not found", Code: app.ExitNotFound,
 		Hint: "to see the current IDs, run: " + a.CommandPrefix() + "job ls " + shell.Operand(channel),
 	}
 }
@@ -105,7 +105,7 @@ func removeJob(ctx context.Context, n *app.Nodes, action, channel, id string) (*
 		state = r.GetState()
 		return app.WithUpgradeHint(action, err)
 	})
-	job := "job " + humanize.Quote(id)
+	job := "job " + display.Quote(id)
 	switch f, _ := errors.AsType[*app.Failure](app.WithOutcome(err)); {
 	case err == nil && state == coordv1.JobState_JOB_STATE_RUNNING:
 		return &removal{id, "removed", jobStateName(state), job + " is running and was not interrupted; it is removed when this attempt ends, and is not retried"}, nil

@@ -16,7 +16,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const (
@@ -71,7 +71,7 @@ func jobListCommand(a *app.App) *cobra.Command {
 		case l.name == "":
 			return app.UsageError(cmd, "CHANNEL is empty")
 		case flags.Changed("state") && l.state == coordv1.JobState_JOB_STATE_UNSPECIFIED:
-			return app.UsageError(cmd, "--state "+humanize.Quote(state)+" is not one of "+strings.Join(states, ", "))
+			return app.UsageError(cmd, "--state "+display.Quote(state)+" is not one of "+strings.Join(states, ", "))
 		case l.limit < 1:
 			return app.UsageError(cmd, "--limit must be at least 1")
 		case all && flags.Changed("limit"):
@@ -124,7 +124,7 @@ func (l *jobLister) run(ctx context.Context, n *app.Nodes) error {
 
 // fetch reads one page. Once the listing has begun, it waits out a leader change.
 func (l *jobLister) fetch(ctx context.Context, n *app.Nodes, token string) (page *coordv1.ListJobsResponse, err error) {
-	action := "job ls " + humanize.Quote(l.name)
+	action := "job ls " + display.Quote(l.name)
 	req := &coordv1.ListJobsRequest{Name: l.name, State: l.state, PageSize: int32(min(l.limit-l.listed, maxJobPage)), PageToken: token, Stale: l.stale}
 	err = n.Retry(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		page, err = coordv1.NewUsageServiceClient(conn).ListJobs(ctx, req)
@@ -144,11 +144,11 @@ func (l *jobLister) finish(page *coordv1.ListJobsResponse) error {
 		return l.PrintText(fmt.Sprintf("%s,\n  \"more\": %t,\n  \"payloads_hidden\": %t\n}\n", end, more, l.hidden))
 	}
 	if l.hidden {
-		fmt.Fprintf(l.Stderr, "coordctl: the payloads are hidden, because reading them requires acquire permission on channel %s\n", humanize.QuoteFull(l.name))
+		fmt.Fprintf(l.Stderr, "coordctl: the payloads are hidden, because reading them requires acquire permission on channel %s\n", display.QuoteFull(l.name))
 	}
-	switch name := humanize.QuoteFull(l.name); {
+	switch name := display.QuoteFull(l.name); {
 	case more:
-		fmt.Fprintf(l.Stderr, "coordctl: showing only the first %s; to see more, pass --all, --limit N or --state STATE\n", humanize.Plural(l.listed, "job"))
+		fmt.Fprintf(l.Stderr, "coordctl: showing only the first %s; to see more, pass --all, --limit N or --state STATE\n", display.Plural(l.listed, "job"))
 	case l.listed > 0:
 	case page.GetCodec() == "":
 		fmt.Fprintf(l.Stderr, "coordctl: no jobs found; to check that channel %s exists, run: %sget channels\n", name, l.CommandPrefix())
@@ -174,7 +174,7 @@ func (l *jobLister) printRows(t *pagedTable, jobs []*coordv1.Job, last bool) err
 			worker = partyCell(l.App, w)
 		}
 		if d := j.GetDeadLetter(); d != nil {
-			dead = fmt.Sprintf("from %s after %s: %s", l.ShortenName(d.GetChannel()), humanize.Plural(int(d.GetAttempts()), "attempt"), l.ShortenText(app.ReasonText(d.GetReason())))
+			dead = fmt.Sprintf("from %s after %s: %s", l.ShortenName(d.GetChannel()), display.Plural(int(d.GetAttempts()), "attempt"), l.ShortenText(app.ReasonText(d.GetReason())))
 		}
 		t.row(j.GetId(), state, strconv.FormatInt(j.GetAttempts(), 10), durationCell(j.GetAge()), countCell(int64(j.GetPriority()), j.GetPriority() != 0),
 			durationCell(j.GetDueIn()), durationCell(j.GetWorker().GetFor()), worker, l.payloadCell(j), dead)
@@ -188,10 +188,10 @@ func (l *jobLister) printRows(t *pagedTable, jobs []*coordv1.Job, last bool) err
 // payloadCell shows a payload as it is if possible, and otherwise quoted or in base64.
 func (l *jobLister) payloadCell(j *coordv1.Job) string {
 	if j.Element == nil {
-		return "(hidden, " + humanize.Size(int64(j.GetSize())) + ")"
+		return "(hidden, " + display.Size(int64(j.GetSize())) + ")"
 	}
 	s := app.NewBytesJSON(j.GetElement()).String()
-	if s == "" || s == "-" || s != strings.TrimSpace(humanize.Sanitize(s)) {
+	if s == "" || s == "-" || s != strings.TrimSpace(display.Sanitize(s)) {
 		s = strconv.Quote(s)
 	}
 	return l.ShortenText(s)
@@ -201,7 +201,7 @@ func durationCell(d *durationpb.Duration) string {
 	if d == nil {
 		return "-"
 	}
-	return humanize.Duration(d.AsDuration())
+	return display.Duration(d.AsDuration())
 }
 
 // printJSON prints one page of the JSON document. If a later page fails, the document is left incomplete, and the exit

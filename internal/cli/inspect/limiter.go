@@ -4,8 +4,8 @@ import (
 	"math"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // This file formats rate limiters for get, describe and explain.
@@ -23,14 +23,14 @@ func newBucketJSON(b *coordv1.TokenBucket, tokens float64) *bucketJSON {
 		return nil
 	}
 	// Clamp the rate, because JSON cannot represent infinity.
-	return &bucketJSON{humanize.Rate(b.GetRate()), min(b.GetRate(), math.MaxFloat64), b.GetBurst(), tokens}
+	return &bucketJSON{display.Rate(b.GetRate()), min(b.GetRate(), math.MaxFloat64), b.GetBurst(), tokens}
 }
 
 // explainLimiter says who waits for tokens, for how long, and what the user can do.
 func (x *explanation) explainLimiter(r *coordv1.ExplainObjectResponse) {
 	d := r.GetDescription()
 	name, rate := shell.Operand(d.GetName()), d.GetBucket().GetRate()
-	x.addf("Limiter %s: %s.", humanize.QuoteFull(d.GetName()), humanize.Condition(d))
+	x.addf("Limiter %s: %s.", display.QuoteFull(d.GetName()), display.Condition(d))
 	x.addQueue(d)
 	switch {
 	case rate >= math.MaxFloat64, d.GetTokens() >= 1 && d.GetWaiting() == 0:

@@ -13,7 +13,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/clitest"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 func TestChangesOfLimitersAndMinimumHolds(t *testing.T) {
@@ -54,7 +54,7 @@ func (oldInspector) ListObjects(_ context.Context, r *coordv1.ListObjectsRequest
 	case coordv1.Kind_KIND_LIMITER:
 		// Released nodes send only the message, without its parts.
 		st, _ := status.New(codes.InvalidArgument, "list objects: kind 9 is not known to this version; choose another").
-			WithDetails(&errdetails.ErrorInfo{Domain: operror.Domain, Reason: "INVALID"})
+			WithDetails(&errdetails.ErrorInfo{Domain: rpcerror.Domain, Reason: "INVALID"})
 		return nil, st.Err()
 	case coordv1.Kind_KIND_MAP:
 		return &coordv1.ListObjectsResponse{Objects: []*coordv1.ObjectSummary{{Kind: r.GetKind(), Name: "config"}}}, nil

@@ -7,7 +7,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // This file formats Redis clients. A Redis client's session represents one key, or one place in a queue.
@@ -17,8 +17,8 @@ import (
 // cell says why.
 func leaseCell(p *coordv1.Party, d time.Duration) string {
 	switch {
-	case humanize.HasLease(p):
-		return humanize.Duration(d)
+	case display.HasLease(p):
+		return display.Duration(d)
 	case p.GetPolling():
 		return "polling"
 	}
@@ -30,7 +30,7 @@ func renewedCell(p *coordv1.Party) string {
 	if p.GetRedis() {
 		return "-"
 	}
-	return humanize.Duration(p.GetRenewed().AsDuration()) + " ago"
+	return display.Duration(p.GetRenewed().AsDuration()) + " ago"
 }
 
 // addKeyAdvice says what the user can do about a Redis client that holds a lock.
@@ -38,7 +38,7 @@ func (e *explainer) addKeyAdvice(x *explanation, p *coordv1.Party) {
 	switch {
 	case p.GetPolling():
 		x.addf("Wait: the lock will be acquired or passed to the next waiter within a second.")
-	case !humanize.HasLease(p):
+	case !display.HasLease(p):
 		x.Command = withNow(e.revokeCommand(p.GetSessionId()))
 		x.addf("Wait for the client to release the key, or delete it immediately, even if the holder is still writing: %s", x.Command)
 	default:

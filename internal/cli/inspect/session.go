@@ -15,7 +15,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/cleanup"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 func sessionCommand(a *app.App) *cobra.Command {
@@ -56,9 +56,9 @@ holds or tasks end immediately. A program that is still running can open new ses
 		Args:                  app.ArgRange(1, 1),
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := humanize.ParseSessionID(args[0])
+			id, err := display.ParseSessionID(args[0])
 			if err != nil {
-				fail := app.UsageError(cmd, humanize.Quote(args[0])+": "+err.Error())
+				fail := app.UsageError(cmd, display.Quote(args[0])+": "+err.Error())
 				fail.Hint = "see coordctl session ls"
 				return fail
 			}
@@ -158,7 +158,7 @@ func fetchSessions(ctx context.Context, a *app.App, action, principal string) (l
 
 func newSessionJSON(s *coordv1.Session) sessionJSON {
 	return sessionJSON{
-		ID:        humanize.SessionID(s.GetSessionId()),
+		ID:        display.SessionID(s.GetSessionId()),
 		Name:      s.GetWho().GetName(),
 		Metadata:  s.GetWho().GetMetadata(),
 		Principal: s.GetWho().GetPrincipal(),
@@ -186,14 +186,14 @@ func sessionRows(t *app.Table, sessions []sessionJSON, wide bool) {
 			state = "revoked"
 		}
 		cells := []string{
-			v.ID, humanize.QuoteOrDash(v.Name), humanize.QuoteOrDash(v.Metadata["host"]), humanize.QuoteOrDash(v.Metadata["pid"]), v.TTL, v.Remaining,
+			v.ID, display.QuoteOrDash(v.Name), display.QuoteOrDash(v.Metadata["host"]), display.QuoteOrDash(v.Metadata["pid"]), v.TTL, v.Remaining,
 			strconv.FormatInt(v.Holds, 10), strconv.FormatInt(v.Waits, 10), state,
 		}
 		if wide {
 			cells = append(cells, metadataText(v.Metadata))
 		}
 		if principals {
-			cells = append(cells, humanize.QuoteOrDash(v.Principal))
+			cells = append(cells, display.QuoteOrDash(v.Principal))
 		}
 		t.Row(cells...)
 	}
@@ -204,14 +204,14 @@ func metadataText(metadata map[string]string) string {
 	var all []string
 	for _, key := range slices.Sorted(maps.Keys(metadata)) {
 		if key != "host" && key != "pid" {
-			all = append(all, humanize.QuoteFull(key)+"="+humanize.QuoteFull(metadata[key]))
+			all = append(all, display.QuoteFull(key)+"="+display.QuoteFull(metadata[key]))
 		}
 	}
 	return cmp.Or(strings.Join(all, " "), "-")
 }
 
 func revokeSession(ctx context.Context, a *app.App, id uint64, now bool) error {
-	action := "session revoke " + humanize.SessionID(id)
+	action := "session revoke " + display.SessionID(id)
 	redis := !now && isUnlisted(ctx, a, action, id) // check first, because a native client may close a revoked session immediately
 	err := a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := coordv1.NewSessionServiceClient(conn).RevokeSession(ctx,
@@ -223,13 +223,13 @@ func revokeSession(ctx context.Context, a *app.App, id uint64, now bool) error {
 	}
 	if redis {
 		fmt.Fprintf(a.Stderr, "coordctl: session %[1]s revoked; its Redis client is not notified, but cannot extend the key, which expires after its TTL; "+
-			"if the key has no TTL or must be deleted immediately, run: %[2]ssession revoke --now %[1]s\n", humanize.SessionID(id), a.CommandPrefix())
+			"if the key has no TTL or must be deleted immediately, run: %[2]ssession revoke --now %[1]s\n", display.SessionID(id), a.CommandPrefix())
 		return nil
 	}
 	if now {
-		fmt.Fprintf(a.Stderr, "coordctl: session %s ended; its client may still be running, and only the fencing token protects the data that it writes\n", humanize.SessionID(id))
+		fmt.Fprintf(a.Stderr, "coordctl: session %s ended; its client may still be running, and only the fencing token protects the data that it writes\n", display.SessionID(id))
 		return nil
 	}
-	fmt.Fprintf(a.Stderr, "coordctl: session %s revoked; its client will be told to stop, and the session will end by the time its lease expires\n", humanize.SessionID(id))
+	fmt.Fprintf(a.Stderr, "coordctl: session %s revoked; its client will be told to stop, and the session will end by the time its lease expires\n", display.SessionID(id))
 	return nil
 }

@@ -14,8 +14,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 const unlockHelp = `Revoke a client's hold on a lock. Specify KIND to revoke semaphore permits, an election's
@@ -93,7 +93,7 @@ type unlocker struct {
 
 func (u *unlocker) parse(cmd *cobra.Command, args []string) (err error) {
 	u.kind, u.name, u.limited = coordv1.Kind_KIND_LOCK, args[len(args)-1], cmd.Flags().Changed("wait")
-	u.action = "unlock " + strings.Join(humanize.QuoteAll(args), " ")
+	u.action = "unlock " + strings.Join(display.QuoteAll(args), " ")
 	if len(args) == 2 {
 		t, err := app.ParseObjectKind(args[0])
 		if err != nil {
@@ -104,8 +104,8 @@ func (u *unlocker) parse(cmd *cobra.Command, args []string) (err error) {
 		}
 	}
 	if cmd.Flags().Changed("session") {
-		if u.session, err = humanize.ParseSessionID(u.sessionText); err != nil {
-			return app.UsageError(cmd, "--session "+humanize.Quote(u.sessionText)+": "+err.Error())
+		if u.session, err = display.ParseSessionID(u.sessionText); err != nil {
+			return app.UsageError(cmd, "--session "+display.Quote(u.sessionText)+": "+err.Error())
 		}
 	}
 	switch {
@@ -115,7 +115,7 @@ func (u *unlocker) parse(cmd *cobra.Command, args []string) (err error) {
 		return app.UsageError(cmd, "--seq must be at least 1 and requires --session")
 	case !u.force:
 		f := app.UsageError(cmd, "revoking a hold interrupts another client's work")
-		f.Hint = "identify the holder with coordctl explain " + humanize.Kind(u.kind) + " " + shell.Operand(u.name) + ", then add --force"
+		f.Hint = "identify the holder with coordctl explain " + display.Kind(u.kind) + " " + shell.Operand(u.name) + ", then add --force"
 		return f
 	}
 	return nil
@@ -142,7 +142,7 @@ func (u *unlocker) run(ctx context.Context) error {
 	}
 	if u.Output == app.FormatJSON {
 		return u.PrintResult(unlockJSON{
-			Kind: humanize.Kind(u.kind), Name: u.name, Holder: newPartyJSON(p), Seq: p.GetSeq(),
+			Kind: display.Kind(u.kind), Name: u.name, Holder: newPartyJSON(p), Seq: p.GetSeq(),
 			Now: u.now, SessionRevoked: r.GetSessionRevoked(), OtherObjects: r.GetOtherObjects(),
 		}, nil)
 	}
@@ -187,7 +187,7 @@ func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
 	switch {
 	case len(holders) == 0:
 		return nil, &app.Failure{
-			Action: u.action, Reason: "nobody holds a " + humanize.Kind(u.kind) + " with this name",
+			Action: u.action, Reason: "nobody holds a " + display.Kind(u.kind) + " with this name",
 			Hint: "to search all kinds of objects, run: coordctl get all " + shell.Operand(u.name), Code: app.ExitNotFound,
 		}
 	case holders[0].GetSeq() == 0: // an older leader does not report sequence numbers
@@ -195,7 +195,7 @@ func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
 	case len(chosen) == 0:
 		f := &app.Failure{Action: u.action, Reason: "that hold has ended or never existed", Hint: "omit --session and --seq only if you mean the current holder", Code: app.ExitNotFound}
 		if len(holders) >= minHoldersListed {
-			f.Reason, f.Hint = fmt.Sprintf("that hold is not among the %d holds listed by the cluster", len(holders)), "if it exists, revoke its session: coordctl session revoke "+humanize.SessionID(u.session)
+			f.Reason, f.Hint = fmt.Sprintf("that hold is not among the %d holds listed by the cluster", len(holders)), "if it exists, revoke its session: coordctl session revoke "+display.SessionID(u.session)
 		}
 		return nil, f
 	case len(chosen) == 1:
@@ -224,7 +224,7 @@ func (u *unlocker) printChoices(holders []*coordv1.Party) error {
 	return u.PrintResult(list, func(t *app.Table) {
 		t.Row("SESSION", "SEQ", "HELD", "HOLDER")
 		for _, p := range holders {
-			t.Row(humanize.SessionID(p.GetSessionId()), fmt.Sprint(p.GetSeq()), humanize.Duration(p.GetFor().AsDuration()), humanize.Party(p))
+			t.Row(display.SessionID(p.GetSessionId()), fmt.Sprint(p.GetSeq()), display.Duration(p.GetFor().AsDuration()), display.Party(p))
 		}
 	})
 }
@@ -247,12 +247,12 @@ func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 		return err
 	case status.Code(f.Err) == codes.Unimplemented:
 		return u.notUpgradedError(p)
-	case app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNFIT && !humanize.HasLease(p) && !u.now:
+	case app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNFIT && !display.HasLease(p) && !u.now:
 		f.Hint = "end it immediately with --now"
 	case f.Code == app.ExitNotFound && !f.MaybeDone:
-		f.Reason, f.Hint = "the hold of "+humanize.Party(p)+" has just ended, so nothing was revoked", ""
+		f.Reason, f.Hint = "the hold of "+display.Party(p)+" has just ended, so nothing was revoked", ""
 	case f.Code == app.ExitNotFound:
-		f.Reason = "the hold of " + humanize.Party(p) + " has already ended"
+		f.Reason = "the hold of " + display.Party(p) + " has already ended"
 	}
 	return app.WithOutcome(f)
 }
@@ -260,18 +260,18 @@ func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 func (u *unlocker) notUpgradedError(p *coordv1.Party) error {
 	return &app.Failure{
 		Action: u.action, Reason: app.NotUpgraded, Code: app.ExitRefused,
-		Hint: "upgrade all nodes, or revoke a whole session: coordctl session revoke " + humanize.SessionID(p.GetSessionId()),
+		Hint: "upgrade all nodes, or revoke a whole session: coordctl session revoke " + display.SessionID(p.GetSessionId()),
 	}
 }
 
 // revokedText describes whose hold was revoked, and the consequences.
 func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) string {
-	s := "revoked the hold of " + humanize.Party(p)
-	if id := humanize.SessionID(p.GetSessionId()); !strings.Contains(s, id) { // an unnamed client is already described by its session ID
+	s := "revoked the hold of " + display.Party(p)
+	if id := display.SessionID(p.GetSessionId()); !strings.Contains(s, id) { // an unnamed client is already described by its session ID
 		s += ", session " + id
 	}
 	if n := int(r.GetOtherObjects()); n > 0 {
-		s += ", which includes " + humanize.Plural(n, "other object")
+		s += ", which includes " + display.Plural(n, "other object")
 	}
 	switch ended := r.GetEndsWithin().AsDuration() == 0; {
 	case p.GetDelayed() != nil && !ended:
@@ -285,7 +285,7 @@ func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) 
 	case p.GetRedis():
 		s += "; its client is not notified, but cannot extend the key"
 	case !r.GetSessionRevoked():
-		s += "; its client will be told to stop, and will lose its whole session if it keeps the hold for " + humanize.Duration(p.GetTtl().AsDuration())
+		s += "; its client will be told to stop, and will lose its whole session if it keeps the hold for " + display.Duration(p.GetTtl().AsDuration())
 	}
 	if r.GetSessionRevoked() && !p.GetRedis() {
 		s += "; the whole session is revoked, and its other holds end when its lease expires"
@@ -310,7 +310,7 @@ func (e *explainer) unlockLine(d *coordv1.Description, p *coordv1.Party) string 
 func (e *explainer) unlockCommandLine(kind coordv1.Kind, name string, session uint64) string {
 	s := e.CommandPrefix() + "unlock --force "
 	if kind != coordv1.Kind_KIND_LOCK {
-		s += humanize.Kind(kind) + " "
+		s += display.Kind(kind) + " "
 	}
-	return s + shell.Quote(name) + " --session " + humanize.SessionID(session)
+	return s + shell.Quote(name) + " --session " + display.SessionID(session)
 }

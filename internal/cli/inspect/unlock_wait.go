@@ -8,7 +8,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const (
@@ -97,5 +97,5 @@ func remainingText(left time.Duration) string {
 	if left <= 0 {
 		return "it should have ended by now"
 	}
-	return "it will end within " + humanize.Duration((left + time.Second - 1).Truncate(time.Second))
+	return "it will end within " + display.Duration((left + time.Second - 1).Truncate(time.Second))
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A Child is a command that coordctl has started.
@@ -125,7 +125,7 @@ func resume(processes []process) {
 func (c *Child) Outcome() string {
 	switch {
 	case c.overrun > 0:
-		return "could not be stopped in time, and ran for another " + humanize.Duration(max(c.overrun, time.Millisecond))
+		return "could not be stopped in time, and ran for another " + display.Duration(max(c.overrun, time.Millisecond))
 	case c.endedBefore:
 		return "had already exited"
 	}

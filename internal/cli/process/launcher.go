@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A Command is a program to run.
@@ -136,13 +136,13 @@ func (l *Launcher) Start(cmd *Command) (*Child, *app.Failure) {
 	}
 	if err != nil {
 		c.release()
-		return nil, &app.Failure{Action: "run " + humanize.Quote(cmd.Args[0]), Reason: err.Error(), Code: app.ExitCoordctl}
+		return nil, &app.Failure{Action: "run " + display.Quote(cmd.Args[0]), Reason: err.Error(), Code: app.ExitCoordctl}
 	}
 	answer := <-c.keeper.reports
 	if answer.PID == 0 {
 		c.release()
 		if answer.Errno == 0 {
-			return nil, &app.Failure{Action: "run " + humanize.Quote(cmd.Args[0]), Reason: keeperName + " was killed", Code: app.ExitCoordctl}
+			return nil, &app.Failure{Action: "run " + display.Quote(cmd.Args[0]), Reason: keeperName + " was killed", Code: app.ExitCoordctl}
 		}
 		return nil, startFailure(cmd.Args[0], &fs.PathError{Op: "exec", Path: cmd.Path, Err: answer.Errno})
 	}
@@ -178,7 +178,7 @@ func (l *Launcher) send(c *Child, r request) (err error) {
 // startFailure converts an error from starting a command into a Failure. The exit code distinguishes a
 // missing command from one that cannot be run.
 func startFailure(name string, err error) *app.Failure {
-	f := &app.Failure{Action: "run " + humanize.Quote(name), Reason: "cannot be run", Code: app.ExitCannotRun}
+	f := &app.Failure{Action: "run " + display.Quote(name), Reason: "cannot be run", Code: app.ExitCannotRun}
 	var path *fs.PathError
 	var lookup *exec.Error
 	switch {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"syscall"
 
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // notSignalable returns the processes that coordctl lacks permission to signal.
@@ -38,7 +38,7 @@ const (
 
 func (s Survivors) String() string {
 	first := s.processes[0]
-	text := fmt.Sprintf("%s (process %d)", humanize.Sanitize(first.name), first.pid)
+	text := fmt.Sprintf("%s (process %d)", display.Sanitize(first.name), first.pid)
 	verb, object := "is", "it"
 	if more := len(s.processes) - 1; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)

@@ -12,7 +12,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // errWaitOver is the cause of a context that was cancelled because -w expired.
@@ -99,11 +99,11 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 		}
 		if r.nonblock || r.answerTimeout != 0 || left <= 0 {
 			fail := app.DialError(r.title(), r.targets, err, limit, app.ExitCoordctl)
-			fail.Hint = "could not determine whether anyone holds " + humanize.Quote(r.claim.Name) + "; try again"
+			fail.Hint = "could not determine whether anyone holds " + display.Quote(r.claim.Name) + "; try again"
 			return nil, fail
 		}
 		if !reported {
-			r.warnf("waiting for %s: %s", humanize.Quote(r.claim.Name), app.DialReason(err))
+			r.warnf("waiting for %s: %s", display.Quote(r.claim.Name), app.DialReason(err))
 		}
 		c, err = r.dial(ctx, left)
 	}
@@ -117,7 +117,7 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 // Calling stop cancels the notice.
 func reportSlowDial(a *app.App, targets []string, limit time.Duration) (stop func()) {
 	return app.RunAfter(app.QuietPeriod, func() {
-		fmt.Fprintf(a.Log(), "coordctl: no response from %s yet; retrying for up to %s\n", strings.Join(targets, ","), humanize.Duration(limit))
+		fmt.Fprintf(a.Log(), "coordctl: no response from %s yet; retrying for up to %s\n", strings.Join(targets, ","), display.Duration(limit))
 	})
 }
 
@@ -142,7 +142,7 @@ func worthRetrying(err error) bool {
 func (r *runner) waitForHold(ctx context.Context, c *client.Client) (Hold, error) {
 	if r.nonblock {
 		limit := r.answerLimit(dialTimeout)
-		ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("no response within "+humanize.Duration(limit)))
+		ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("no response within "+display.Duration(limit)))
 		defer cancel()
 		hold, err := r.claim.Acquire(ctx, c)
 		return hold, r.acquireError(err, "")

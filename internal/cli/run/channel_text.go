@@ -5,13 +5,13 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // NothingReadyText says why a channel has nothing to receive.
 func NothingReadyText(d *client.Description) string {
 	if n := int(d.Delayed); n > 0 {
-		return humanize.Plural(n, "element") + " " + app.IsAre(n) + " delayed, and the next is due in " + humanize.Duration(d.DueIn)
+		return display.Plural(n, "element") + " " + app.IsAre(n) + " delayed, and the next is due in " + display.Duration(d.DueIn)
 	}
 	return EmptyChannelText(int(d.Unacked))
 }
@@ -21,7 +21,7 @@ func EmptyChannelText(unacked int) string {
 	if unacked == 0 {
 		return "the channel is empty"
 	}
-	return "the channel is empty, but " + humanize.Plural(unacked, "element") + " " + app.IsAre(unacked) + " not acknowledged yet"
+	return "the channel is empty, but " + display.Plural(unacked, "element") + " " + app.IsAre(unacked) + " not acknowledged yet"
 }
 
 func channelWording(name string) wording {
@@ -42,7 +42,7 @@ func channelWording(name string) wording {
 func PolicyError(action, channel string, p client.RetryPolicy, err error) error {
 	if _, own := errors.AsType[*client.MismatchError](err); !own && errors.Is(err, client.ErrMismatch) {
 		return &app.Failure{
-			Action: action, Reason: "the dead-letter channel " + humanize.Quote(p.DeadLetter) + " is closed, has capacity 0 or has a different codec",
+			Action: action, Reason: "the dead-letter channel " + display.Quote(p.DeadLetter) + " is closed, has capacity 0 or has a different codec",
 			Hint: "choose a different channel with --dead, or drain and delete the existing one", Code: app.ExitRefused,
 		}
 	}

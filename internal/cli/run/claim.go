@@ -11,7 +11,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A Claim is an object that coordctl wants to hold while it runs a command. It defines how to acquire and
@@ -84,7 +84,7 @@ func (w wording) obstacleText(holders []client.Holder, ahead int) string {
 		s = w.obstacle(holders)
 	}
 	if ahead > 0 {
-		s += ", " + humanize.Plural(ahead, "waiter") + " ahead"
+		s += ", " + display.Plural(ahead, "waiter") + " ahead"
 	}
 	return s
 }
@@ -110,12 +110,12 @@ func holdersText(held string, holders []client.Holder) string {
 		return held + " by nobody now"
 	}
 	first := holders[0]
-	s := held + " for " + humanize.Duration(first.For) + " by " + humanize.Sanitize(first.String())
+	s := held + " for " + display.Duration(first.For) + " by " + display.Sanitize(first.String())
 	switch {
 	case len(holders) > 1:
 		return s + fmt.Sprintf(" and %d more", len(holders)-1)
 	case first.Delayed > 0:
-		return s + ", whose hold lasts for another " + humanize.Duration(first.Delayed)
+		return s + ", whose hold lasts for another " + display.Duration(first.Delayed)
 	case first.Redis:
 		return s + keyText(first)
 	}
@@ -130,7 +130,7 @@ func keyText(h client.Holder) string {
 	case h.TTL == 0:
 		return ", whose key has no TTL"
 	}
-	return ", whose key expires in " + humanize.Duration(h.TTL-h.Renewed)
+	return ", whose key expires in " + display.Duration(h.TTL-h.Renewed)
 }
 
 // exposedTo returns the Exposure of an object that other clients can acquire. rival is a clause such as

@@ -12,7 +12,7 @@ import (
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/cli/schedule"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const cronHelp = `Run a command on a schedule. Start coordctl cron with the same NAME on several replicas;
@@ -112,7 +112,7 @@ func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error 
 	}
 	rules := cronRules{schedule: s, all: f.missed == "all", catchUp: time.Duration(f.catchUp), maxAttempts: f.maxAttempts}
 	return withRunner(cmd.Context(), a, o, lockClaim(cronPrefix+name, false, false, 0), func(r *runner, ctx context.Context, _ *process.Command) error {
-		r.subject = humanize.Quote(name)
+		r.subject = display.Quote(name)
 		return (&cronReplica{runner: r, rules: rules, started: wallClock(), checked: wallClock()}).run(ctx)
 	})
 }
@@ -121,7 +121,7 @@ func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error 
 func (f *cronFlags) check(cmd *cobra.Command, args []string) error {
 	switch {
 	case f.missed != "latest" && f.missed != "all":
-		return app.UsageError(cmd, "unknown --missed rule "+humanize.Quote(f.missed)+": use latest or all, or a short --catch-up to skip missed ticks")
+		return app.UsageError(cmd, "unknown --missed rule "+display.Quote(f.missed)+": use latest or all, or a short --catch-up to skip missed ticks")
 	case time.Duration(f.catchUp) < time.Second:
 		return app.UsageError(cmd, "--catch-up "+f.catchUp.String()+" is too short: use at least 1s")
 	case f.maxAttempts < 1:

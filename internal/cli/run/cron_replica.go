@@ -15,9 +15,9 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/retry"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // A cronReplica is one of the processes that share a job. When a tick is due by its own clock, it does this:
@@ -139,7 +139,7 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 		r.checked = now
 		if ahead := last.Tick.Sub(now); ahead > maxClockDifference {
 			r.reportf("the last tick, %s, is %s ahead of the local clock, so the job will not run before then. Check this host's clock. If another host's clock was wrong, reset the job with: %sdelete map %s",
-				s.Format(last.Tick), humanize.Duration(ahead), r.CommandPrefix(), shell.Operand(r.claim.Name))
+				s.Format(last.Tick), display.Duration(ahead), r.CommandPrefix(), shell.Operand(r.claim.Name))
 		}
 		// Sleep in short steps, because timers do not account for clock adjustments or a suspended machine.
 		for tick := s.Next(now); s.Next(now).Equal(tick); now = wallClock() {
@@ -197,9 +197,9 @@ func (r *cronReplica) reportStep(last, next cronRecord) {
 	}
 	switch {
 	case next.State == tickAbandoned:
-		r.reportf("tick %s was interrupted on %s; giving up after %s", s.Format(last.Tick), humanize.Quote(last.Host), humanize.Plural(last.Attempt, "attempt"))
+		r.reportf("tick %s was interrupted on %s; giving up after %s", s.Format(last.Tick), display.Quote(last.Host), display.Plural(last.Attempt, "attempt"))
 	case last.State == tickRunning:
-		r.reportf("tick %s was interrupted on %s; starting attempt %d", s.Format(last.Tick), humanize.Quote(last.Host), next.Attempt)
+		r.reportf("tick %s was interrupted on %s; starting attempt %d", s.Format(last.Tick), display.Quote(last.Host), next.Attempt)
 	case from.Equal(to):
 		r.reportf("skipped the missed tick %s", s.Format(from))
 	case from.Before(to):
@@ -231,9 +231,9 @@ func (r *cronReplica) runTick(ctx context.Context, hold *client.Hold, running cr
 	case fail != nil:
 		r.warnf("%s", fail)
 	case ended.State == tickRunning:
-		r.reportf("%s was interrupted, and exited with %d", humanize.Quote(r.argv[0]), ended.ExitCode)
+		r.reportf("%s was interrupted, and exited with %d", display.Quote(r.argv[0]), ended.ExitCode)
 	case ended.State == tickFailed:
-		r.reportf("%s exited with %d", humanize.Quote(r.argv[0]), ended.ExitCode)
+		r.reportf("%s exited with %d", display.Quote(r.argv[0]), ended.ExitCode)
 	}
 	if ended.State != tickRunning {
 		r.finish(ctx, running, ended)
@@ -253,7 +253,7 @@ func (r *cronReplica) reportOverrun(ctx context.Context) (stop func()) {
 		for tick := s.Next(wallClock()); app.Sleep(ctx, time.Until(tick)) == nil; tick = s.Next(wallClock()) {
 			if r.overrunLog.ShouldLog() {
 				r.reportf("%s is still running after %s, so tick %s is missed; use --max-run to limit a run",
-					humanize.Quote(r.argv[0]), humanize.Duration(time.Since(began)), s.Format(tick))
+					display.Quote(r.argv[0]), display.Duration(time.Since(began)), s.Format(tick))
 			}
 		}
 	})
@@ -304,7 +304,7 @@ func (r *cronReplica) finish(ctx context.Context, running, ended cronRecord) {
 		}
 	})
 	if err != nil {
-		r.reportf("%s has exited, but the cluster has not confirmed the outcome; the tick may run twice", humanize.Quote(r.argv[0]))
+		r.reportf("%s has exited, but the cluster has not confirmed the outcome; the tick may run twice", display.Quote(r.argv[0]))
 	}
 }
 
@@ -341,7 +341,7 @@ func (r *cronReplica) fatal(err error) *app.Failure {
 	case errors.Is(err, errNotARecord), errors.Is(err, client.ErrMismatch):
 		return r.failure(errNotARecord.Error(), "choose another NAME, or delete the map with: "+r.CommandPrefix()+"delete map "+shell.Operand(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrForbidden):
-		return r.failure(err.Error(), "the job needs the read and acquire permissions on the lock and the map "+humanize.Quote(r.claim.Name), app.ExitCoordctl)
+		return r.failure(err.Error(), "the job needs the read and acquire permissions on the lock and the map "+display.Quote(r.claim.Name), app.ExitCoordctl)
 	}
 	return r.refusal(err, "")
 }
@@ -361,7 +361,7 @@ func (r *cronReplica) reportTrouble(err error) {
 		text = "no response from " + strings.Join(r.targets, ",")
 	default:
 		if r.logLimit.ShouldLog() {
-			r.reportf("%s; retrying", humanize.Sanitize(err.Error()))
+			r.reportf("%s; retrying", display.Sanitize(err.Error()))
 		}
 		return
 	}

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 )
 
 func TestCandidateFollowsErrorPolicy(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // process runs the command for an element, and then acknowledges the element or returns it to the channel. If
@@ -54,7 +54,7 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	}
 	if w.backoff.Failed(element.Attempt); w.backoff.Active() && w.backoffLog.ShouldLog() {
 		w.warnf("%s: backing off for up to %s between retries until an element succeeds; use --max-worker-backoff to change this",
-			w.title(), humanize.Duration(w.backoff.Max))
+			w.title(), display.Duration(w.backoff.Max))
 	}
 	return true, nil
 }
@@ -78,13 +78,13 @@ func (w *elementWorker) survive(ctx context.Context, follow bool, element elemen
 
 // failureReason describes how the command ended. err is the error from runCommand.
 func (r *runner) failureReason(c *process.Child, err error) string {
-	name := humanize.Quote(r.argv[0])
+	name := display.Quote(r.argv[0])
 	exit, exited := errors.AsType[app.ExitCode](err)
 	switch {
 	case c == nil:
 		return err.Error()
 	case !exited:
-		return name + " ran longer than " + humanize.Duration(r.maxRun)
+		return name + " ran longer than " + display.Duration(r.maxRun)
 	}
 	s := fmt.Sprintf("%s exited with %d", name, int(exit))
 	if sig := c.KilledBy(); sig != 0 {
@@ -154,9 +154,9 @@ func (f fate) String() string {
 	case !f.described || f.policy.DeadLetter == "":
 		return "is now a dead letter"
 	case f.setAside: // dead letters move in order, so this one is among them
-		return "is set aside, because " + humanize.Quote(f.policy.DeadLetter) + " is closed, is full or has a different codec"
+		return "is set aside, because " + display.Quote(f.policy.DeadLetter) + " is closed, is full or has a different codec"
 	}
-	return "was moved to " + humanize.Quote(f.policy.DeadLetter)
+	return "was moved to " + display.Quote(f.policy.DeadLetter)
 }
 
 // attemptText describes which attempt failed.

@@ -14,7 +14,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 	"coordd.dev/internal/testenv"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 const limitHelp = `Wait for a token from the rate limiter NAME, then run COMMAND. If COMMAND is omitted, exit
@@ -177,7 +177,7 @@ func changeLimiter(a *app.App, cmd *cobra.Command, f *limitFlags, args []string)
 		return app.UsageError(cmd, "--set needs --rate, --burst or both")
 	}
 	want.name = args[0]
-	action := "limit " + mode + " " + humanize.Quote(want.name)
+	action := "limit " + mode + " " + display.Quote(want.name)
 	return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 		ctx, cancel := a.WithAnswerTimeout(ctx)
 		defer cancel()
@@ -217,7 +217,7 @@ func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, caus
 	case busy:
 		f.Reason = "not acquired: " + tokensText(d, d.Waiting)
 	case mismatch:
-		stored := humanize.Rate(float64(d.Rate))
+		stored := display.Rate(float64(d.Rate))
 		if stored == t.rate.String() && tokenRate(d.Rate) != t.rate { // the rates differ, but would be printed identically
 			stored = fmt.Sprintf("%v/s", float64(d.Rate))
 		}

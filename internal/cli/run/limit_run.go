@@ -9,8 +9,8 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/platform/input"
 )
 
 // runWithTokens takes the tokens and then runs the command, if there is one. The command holds nothing, so
@@ -103,9 +103,9 @@ func (r *runner) runWithoutHold(cmd *process.Command) error {
 
 // tokensText describes a limiter's state, and how many waiters are ahead of the caller.
 func tokensText(d *client.Description, ahead int) string {
-	s := humanize.Bucket(float64(d.Rate), int64(d.Burst), d.Tokens)
+	s := display.Bucket(float64(d.Rate), int64(d.Burst), d.Tokens)
 	if ahead > 0 {
-		s += ", " + humanize.Plural(ahead, "waiter") + " ahead"
+		s += ", " + display.Plural(ahead, "waiter") + " ahead"
 	}
 	return s
 }
@@ -125,5 +125,5 @@ func tokenWaitText(d *client.Description, place int) string {
 	if seconds > year.Seconds() {
 		return ", more than a year to go"
 	}
-	return ", " + humanize.Approximately(time.Duration(seconds*float64(time.Second))) + " to go"
+	return ", " + display.Approximately(time.Duration(seconds*float64(time.Second))) + " to go"
 }

@@ -12,7 +12,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A lineage lists the holds of the enclosing coordctl processes, outermost first. It is passed in
@@ -58,7 +58,7 @@ func parseLineage(s string) (lineage, error) {
 	for entry := range strings.FieldsSeq(s) {
 		c, err := parseAncestor(entry)
 		if err != nil {
-			return nil, fmt.Errorf("entry %s: %w", humanize.Quote(entry), err)
+			return nil, fmt.Errorf("entry %s: %w", display.Quote(entry), err)
 		}
 		l = append(l, c)
 	}
@@ -214,7 +214,7 @@ func (l lineage) conflict(c ancestor) string {
 		}
 	}
 	if mine > 0 && c.count > c.limit-mine {
-		return fmt.Sprintf("outer coordctl commands hold %d of its %s", mine, humanize.Plural(int(c.limit), "permit"))
+		return fmt.Sprintf("outer coordctl commands hold %d of its %s", mine, display.Plural(int(c.limit), "permit"))
 	}
 	return ""
 }

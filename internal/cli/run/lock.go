@@ -9,7 +9,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 func lockCommand(a *app.App) *cobra.Command {
@@ -39,7 +39,7 @@ func lockCommand(a *app.App) *cobra.Command {
 			return app.UsageError(cmd, "-s and -x cannot be combined")
 		}
 		if time.Duration(minHold) > core.MaxMinHold {
-			return app.UsageError(cmd, "--hold-at-least "+humanize.Duration(time.Duration(minHold))+" is more than 24h; for longer periods, use coordctl once --keep")
+			return app.UsageError(cmd, "--hold-at-least "+display.Duration(time.Duration(minHold))+" is more than 24h; for longer periods, use coordctl once --keep")
 		}
 		name, o, err := f.Parse(cmd, args)
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // observeCommand checks the command line of --observe, and runs it.
@@ -28,7 +28,7 @@ func observeCommand(a *app.App, cmd *cobra.Command, args []string, follow follow
 	case cmd.ArgsLenAtDash() >= 0:
 		return plainUsageError(cmd, "--observe runs no command: omit -- and everything after it")
 	case len(args) > 1:
-		return plainUsageError(cmd, "more than one NAME: "+strings.Join(humanize.QuoteAll(args), " "))
+		return plainUsageError(cmd, "more than one NAME: "+strings.Join(display.QuoteAll(args), " "))
 	}
 	o := &observer{App: a, verb: cmd.Name(), name: args[0]}
 	return o.run(cmd.Context(), follow)
@@ -89,7 +89,7 @@ func (o *observer) run(ctx context.Context, follow followFunc) error {
 	}, syscall.SIGQUIT)
 }
 
-func (o *observer) title() string { return o.verb + " " + humanize.Quote(o.name) }
+func (o *observer) title() string { return o.verb + " " + display.Quote(o.name) }
 
 func (o *observer) warnf(format string, args ...any) {
 	fmt.Fprintf(o.Log(), "coordctl: "+o.title()+": "+format+"\n", args...)
@@ -169,7 +169,7 @@ func (o *observer) leaderText(l client.Leader) string {
 	if l.Term == 0 {
 		return v.State
 	}
-	return v.State + " " + v.Term + " " + humanize.Quote(v.Value) + " " + humanize.Sanitize(l.Who.String())
+	return v.State + " " + v.Term + " " + display.Quote(v.Value) + " " + display.Sanitize(l.Who.String())
 }
 
 // A reachabilityLog handles the client's log records. It prints only retries and changes in connectivity.

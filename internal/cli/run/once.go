@@ -13,9 +13,9 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/input"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/platform/input"
 )
 
 const onceHelp = `Run a command once across all hosts that use the same NAME. One host runs COMMAND while
@@ -125,7 +125,7 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, 
 	}
 	if job.keep < least {
 		fail := app.UsageError(cmd, fmt.Sprintf("with --keep %s a tick could run twice: ticks are up to %s apart, and host clocks may differ",
-			humanize.Duration(job.keep), humanize.Duration(gap)))
+			display.Duration(job.keep), display.Duration(gap)))
 		fail.Hint = "use at least " + strings.TrimSuffix(least.String(), "0s") + ", or omit --keep"
 		return fail
 	}

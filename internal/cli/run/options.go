@@ -10,7 +10,7 @@ import (
 
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const defaultTTL = 10 * time.Second
@@ -110,9 +110,9 @@ func (f *Flags) options(cmd *cobra.Command, argv []string) (*Options, error) {
 	}
 	switch {
 	case o.ttl < core.MinTTL || o.ttl > core.MaxTTL:
-		return nil, app.UsageError(cmd, fmt.Sprintf("--ttl %s is out of range: use 500ms to 24h", humanize.Duration(o.ttl)))
+		return nil, app.UsageError(cmd, fmt.Sprintf("--ttl %s is out of range: use 500ms to 24h", display.Duration(o.ttl)))
 	case o.killAfter > o.ttl/3:
-		return nil, app.UsageError(cmd, fmt.Sprintf("--kill-after %s is more than a third of --ttl %s", humanize.Duration(o.killAfter), humanize.Duration(o.ttl)))
+		return nil, app.UsageError(cmd, fmt.Sprintf("--kill-after %s is more than a third of --ttl %s", display.Duration(o.killAfter), display.Duration(o.ttl)))
 	case cmd.Flags().Changed("timeout") && o.answerTimeout == 0:
 		return nil, app.UsageError(cmd, "--timeout 0 leaves no time for a response")
 	case cmd.Flags().Changed("max-run") && o.maxRun == 0:
@@ -133,7 +133,7 @@ func splitArgs(cmd *cobra.Command, args []string) (name string, argv []string, e
 	case dash == 0:
 		return "", nil, app.UsageError(cmd, "the NAME before -- is missing")
 	case dash > 1:
-		return "", nil, app.UsageError(cmd, "more than one NAME before --: "+strings.Join(humanize.QuoteAll(args[:dash]), " "))
+		return "", nil, app.UsageError(cmd, "more than one NAME before --: "+strings.Join(display.QuoteAll(args[:dash]), " "))
 	case dash == len(args):
 		return "", nil, app.UsageError(cmd, "the COMMAND after -- is missing")
 	case args[0] == "":

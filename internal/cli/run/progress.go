@@ -8,7 +8,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A waitProgress reports what coordctl is waiting for, starting after one second. On a terminal, it keeps a status
@@ -84,7 +84,7 @@ func (p *waitProgress) run(ctx context.Context) {
 }
 
 func (p *waitProgress) print(line app.StatusLine, status string, first bool) {
-	action, hint := "waiting for "+humanize.Quote(p.claim.Name), p.TimeoutHint(p.wait > 0)
+	action, hint := "waiting for "+display.Quote(p.claim.Name), p.TimeoutHint(p.wait > 0)
 	if !line.Enabled() {
 		p.warnf("%s: %s%s", action, status, hint)
 		return

@@ -3,8 +3,8 @@ package run
 import (
 	"math"
 
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/platform/input"
 )
 
 // A tokenRate is a number of tokens per second. As a flag, it accepts rates such as 100/m or 5/10s.
@@ -17,7 +17,7 @@ const unlimited tokenRate = math.MaxFloat64
 func (r *tokenRate) Type() string { return "RATE" }
 
 // String returns "0" for no rate, because pflag then shows no default in help texts.
-func (r *tokenRate) String() string { return humanize.Rate(float64(*r)) }
+func (r *tokenRate) String() string { return display.Rate(float64(*r)) }
 
 // Set parses the value of the flag.
 func (r *tokenRate) Set(s string) error {

@@ -10,7 +10,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // acquireError converts an error from acquiring r.claim into a failure. status describes the holder. The
@@ -46,7 +46,7 @@ func (r *runner) refusal(err error, status string) *app.Failure {
 
 // waitFailure returns the failure for an expired -w.
 func (r *runner) waitFailure(reason, hint string, code int) *app.Failure {
-	return r.failure(cmp.Or(r.claim.words.missed, "not acquired")+" within "+humanize.Duration(r.wait)+": "+reason, hint, code)
+	return r.failure(cmp.Or(r.claim.words.missed, "not acquired")+" within "+display.Duration(r.wait)+": "+reason, hint, code)
 }
 
 // confirmConflict is called if -w expires and the object's status is unknown. It allows time for a
@@ -77,7 +77,7 @@ func deadlockText(err *client.DeadlockError) string {
 		for i, r := range w.Holds {
 			holds[i] = refText(r)
 		}
-		s := humanize.Sanitize(w.Who.String()) + " holds " + strings.Join(holds, " and ") + " and is waiting for " + refText(w.Wants)
+		s := display.Sanitize(w.Who.String()) + " holds " + strings.Join(holds, " and ") + " and is waiting for " + refText(w.Wants)
 		if w.Skipped > 0 {
 			s += fmt.Sprintf(" (and %d more)", w.Skipped)
 		}
@@ -88,9 +88,9 @@ func deadlockText(err *client.DeadlockError) string {
 
 // refText formats an object's kind and name, along with the source location that requested it, if known.
 func refText(r client.Ref) string {
-	s := humanize.Kind(coordv1.Kind(r.Kind)) + " " + humanize.Quote(r.Name)
+	s := display.Kind(coordv1.Kind(r.Kind)) + " " + display.Quote(r.Name)
 	if r.At != "" && !app.IsOwnSite(r.At) {
-		s += " (" + humanize.Sanitize(r.At) + ")"
+		s += " (" + display.Sanitize(r.At) + ")"
 	}
 	return s
 }

@@ -10,7 +10,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 var (
@@ -67,7 +67,7 @@ func TestRefusalMessages(t *testing.T) {
 		},
 		{
 			name: "mismatch", claim: semaphoreClaim("build", share{count: 1, limit: 8}, false),
-			err:  &operror.Error{Op: "semaphore build", Cause: &client.MismatchError{Kind: client.KindSemaphore, Limit: 4, Resizable: true}},
+			err:  &rpcerror.Error{Op: "semaphore build", Cause: &client.MismatchError{Kind: client.KindSemaphore, Limit: 4, Resizable: true}},
 			want: "lock build: existing object differs: its limit is 4; pass the existing limit, or change it with: coordctl sem --resize 8 build", code: 125,
 		},
 	} {

@@ -14,7 +14,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A runner implements the subcommands that run a user's command. It acquires the claim, runs the command,
@@ -155,7 +155,7 @@ func (r *runner) awaitCommand(s process.Supervisor, hold holdState, child *proce
 	case process.HoldLost:
 		return r.lostError(hold, child.Outcome())
 	case process.MaxRunOver:
-		return r.failure(r.timeUp(process.MaxRunOver)+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
+		return r.failure(r.timeUp(process.MaxRunOver)+": "+display.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
 	case process.NotStopped, process.GraceOver:
 	}
 	if status := child.ExitStatus(); status != 0 {
@@ -185,13 +185,13 @@ func (r *runner) release(ctx context.Context, c *client.Client, hold Hold) {
 	}
 	if err != nil && !known {
 		r.warnf("%s: the cluster has not confirmed the release; %s in %s at the latest",
-			r.title(), cmp.Or(r.claim.words.freed, "it will be free"), humanize.Duration(max(r.ttl, r.claim.minHold)))
+			r.title(), cmp.Or(r.claim.words.freed, "it will be free"), display.Duration(max(r.ttl, r.claim.minHold)))
 	}
 }
 
 // title returns what the user asked for, such as "lock deploy".
 func (r *runner) title() string {
-	return r.verb + " " + cmp.Or(r.subject, humanize.Quote(r.claim.Name))
+	return r.verb + " " + cmp.Or(r.subject, display.Quote(r.claim.Name))
 }
 
 // warnf writes a line to stderr.
@@ -206,7 +206,7 @@ func (r *runner) failure(reason, hint string, code int) *app.Failure {
 // lostError returns the failure of a run whose hold was lost. outcome tells what happened to the
 // command.
 func (r *runner) lostError(hold holdState, outcome string) *app.Failure {
-	return r.failure(lossReason(hold.Err())+"; "+humanize.Quote(r.argv[0])+" "+outcome, "", app.ExitLost)
+	return r.failure(lossReason(hold.Err())+"; "+display.Quote(r.argv[0])+" "+outcome, "", app.ExitLost)
 }
 
 // lossReason returns why a hold was lost.
@@ -248,27 +248,27 @@ func (r *runner) timeUp(reason process.StopReason) string {
 	if reason == process.GraceOver {
 		return "the grace period expired"
 	}
-	return "ran longer than " + humanize.Duration(r.maxRun)
+	return "ran longer than " + display.Duration(r.maxRun)
 }
 
 // reportGrace explains why coordctl is still running after SIGTERM.
 func (r *runner) reportGrace() {
-	r.warnf("%s: stopping: %s has %s to finish", r.title(), humanize.Quote(r.argv[0]), humanize.Duration(*r.grace))
+	r.warnf("%s: stopping: %s has %s to finish", r.title(), display.Quote(r.argv[0]), display.Duration(*r.grace))
 }
 
 // reportWaiting tells the user that coordctl is waiting for subprocesses to exit. It is called when a
 // signal has terminated the command but not all of its subprocesses.
 func (r *runner) reportWaiting(s process.Survivors) {
-	r.warnf("%s: waiting: %s has exited, but %s", r.title(), humanize.Quote(r.argv[0]), s)
+	r.warnf("%s: waiting: %s has exited, but %s", r.title(), display.Quote(r.argv[0]), s)
 }
 
 // reportLeftovers tells the user that processes keep running although the hold is about to end.
 func (r *runner) reportLeftovers(s process.Survivors) {
 	r.warnf("%s: %s has exited, but %s, no longer supervised; run the work in the foreground, or start a daemon with setsid",
-		r.title(), humanize.Quote(r.argv[0]), s)
+		r.title(), display.Quote(r.argv[0]), s)
 }
 
 // reportLostSignal tells the user that the command did not get a signal.
 func (r *runner) reportLostSignal(sig syscall.Signal, err error) {
-	r.warnf("%s: cannot forward signal %q to %s: %s", r.title(), sig, humanize.Quote(r.argv[0]), err)
+	r.warnf("%s: cannot forward signal %q to %s: %s", r.title(), sig, display.Quote(r.argv[0]), err)
 }

@@ -11,8 +11,8 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 const semHelp = `Run a command while holding permits from the semaphore NAME.
@@ -137,7 +137,7 @@ func resizeSemaphore(a *app.App, cmd *cobra.Command, args []string, limit int64)
 	case limit < 1:
 		return app.WithUsageCode(app.UsageError(cmd, "--resize must be at least 1"))
 	}
-	action := "sem --resize " + humanize.Quote(args[0])
+	action := "sem --resize " + display.Quote(args[0])
 	return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 		ctx, cancel := a.WithAnswerTimeout(ctx)
 		defer cancel()

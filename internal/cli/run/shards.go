@@ -9,7 +9,7 @@ import (
 
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const shardsHelp = `Join the shard set NAME as a worker and run one instance of COMMAND per owned shard.
@@ -128,7 +128,7 @@ func printShardOf(a *app.App, cmd *cobra.Command, args []string, key string, cou
 	}
 	if inherited := a.Getenv(envShardCount); inherited != "" && !cmd.Flags().Changed("count") {
 		if count, _ = strconv.Atoi(inherited); count < 1 || count > core.MaxShards {
-			return plainUsageError(cmd, envShardCount+"="+humanize.Quote(inherited)+" is not a valid shard count: pass --count")
+			return plainUsageError(cmd, envShardCount+"="+display.Quote(inherited)+" is not a valid shard count: pass --count")
 		}
 	}
 	if fail := checkShardCount(cmd, count); fail != nil {

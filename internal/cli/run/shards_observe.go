@@ -14,7 +14,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // Bounds on the interval between reads of a set. The minimum lets one read cover all the changes of a handover. The
@@ -134,8 +134,8 @@ func (s *shardObserver) show(ctx context.Context) error {
 }
 
 // read fetches the shard set. If the set does not exist, it returns a ShardSet without shards.
-func (s *shardObserver) read(ctx context.Context) (*humanize.ShardSet, error) {
-	parts := humanize.ShardParts{Name: s.name}
+func (s *shardObserver) read(ctx context.Context) (*display.ShardSet, error) {
+	parts := display.ShardParts{Name: s.name}
 	err := s.nodes.Call(ctx, s.title(), func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewInspectServiceClient(conn).DescribeObject(ctx, &coordv1.DescribeObjectRequest{Kind: coordv1.Kind_KIND_SEMAPHORE, Name: s.name})
 		parts.Semaphore = r.GetDescription()
@@ -147,23 +147,23 @@ func (s *shardObserver) read(ctx context.Context) (*humanize.ShardSet, error) {
 	if parts.Elections, err = s.nodes.ListShards(ctx, s.title(), s.name); err != nil {
 		return nil, err
 	}
-	return cmp.Or(humanize.NewShardSet(parts), &humanize.ShardSet{Name: s.name}), nil
+	return cmp.Or(display.NewShardSet(parts), &display.ShardSet{Name: s.name}), nil
 }
 
 // shardsText formats a state as text, followed by an empty line.
-func shardsText(set *humanize.ShardSet) (string, error) {
+func shardsText(set *display.ShardSet) (string, error) {
 	if set.Count == 0 {
-		return humanize.Quote(set.Name) + ": no worker has joined\n\n", nil
+		return display.Quote(set.Name) + ": no worker has joined\n\n", nil
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s: %s\n", humanize.Quote(set.Name), set.Summary())
+	fmt.Fprintf(&b, "%s: %s\n", display.Quote(set.Name), set.Summary())
 	err := app.WriteTable(&b, func(t *app.Table) {
 		for _, row := range set.Table() {
 			t.Row(row...)
 		}
 	})
 	if len(set.Unowned) > 0 {
-		fmt.Fprintf(&b, "without an owner: %s\n", humanize.Ranges(set.Unowned))
+		fmt.Fprintf(&b, "without an owner: %s\n", display.Ranges(set.Unowned))
 	}
 	return b.String() + "\n", err
 }
@@ -182,12 +182,12 @@ type shardOwnerJSON struct {
 }
 
 // shardsJSONLine formats a state as JSON. Empty lists are never null.
-func shardsJSONLine(set *humanize.ShardSet) (string, error) {
+func shardsJSONLine(set *display.ShardSet) (string, error) {
 	v := shardsJSON{app.NewShardSetJSON(set), []shardOwnerJSON{}}
 	for _, p := range set.Owners {
 		owner := shardOwnerJSON{State: "vacant", Term: client.Token(p.GetToken()).String(), Value: p.GetValue()}
 		if p != nil {
-			owner.State, owner.Session = "leader", humanize.SessionID(p.GetSessionId())
+			owner.State, owner.Session = "leader", display.SessionID(p.GetSessionId())
 		}
 		v.Owners = append(v.Owners, owner)
 	}

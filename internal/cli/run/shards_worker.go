@@ -13,8 +13,8 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // restartPause is the delay before a command is restarted after a loss, if the client still owns its shard.
@@ -88,7 +88,7 @@ func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Comma
 // joinError converts an error from [client.Shards.Run] into a failure.
 func (w *shardWorker) joinError(err error) error {
 	if m, ok := errors.AsType[*client.MismatchError](err); ok {
-		return w.failure(fmt.Sprintf("--count is %d, but the set has %s", w.count, humanize.Plural(int(m.Limit), "shard")),
+		return w.failure(fmt.Sprintf("--count is %d, but the set has %s", w.count, display.Plural(int(m.Limit), "shard")),
 			fmt.Sprintf("pass --count %d, or stop all workers and run: %sdelete semaphore %s", m.Limit, w.CommandPrefix(), shell.Operand(w.claim.Name)), app.ExitCoordctl)
 	}
 	return w.refusal(err, "")
@@ -97,7 +97,7 @@ func (w *shardWorker) joinError(err error) error {
 // reportIdle tells the user why no command has started.
 func (w *shardWorker) reportIdle(ctx context.Context) {
 	if w.idle() && ctx.Err() == nil {
-		w.warnf("waiting for %s: this worker owns no shard yet; to see the owners, run: coordctl explain %s", humanize.Quote(w.claim.Name), shell.Operand(w.claim.Name))
+		w.warnf("waiting for %s: this worker owns no shard yet; to see the owners, run: coordctl explain %s", display.Quote(w.claim.Name), shell.Operand(w.claim.Name))
 	}
 }
 
@@ -169,7 +169,7 @@ func (w *shardWorker) runShard(ctx context.Context, shard int, term client.Token
 		w.finish(err, err != nil)
 	case !lost, reported, child == nil:
 	case hold.Err() == nil:
-		r.warnf("%s: %s was killed because coordctl stalled; if this happens again, raise --ttl", r.title(), humanize.Quote(r.argv[0]))
+		r.warnf("%s: %s was killed because coordctl stalled; if this happens again, raise --ttl", r.title(), display.Quote(r.argv[0]))
 	case isRevoked(hold.Err()):
 		r.warnf("%s; the worker is still running and may reacquire the shard; to prevent that, stop coordctl", err)
 	}
@@ -207,7 +207,7 @@ func (w *shardWorker) shardSupervisor(ctx context.Context, r *runner, hold *shar
 		}
 	}
 	s.OnSlowStop = func() {
-		r.warnf("%s: waiting: %s is still running after SIGTERM, so the shard cannot be handed over; use --grace to limit the wait", r.title(), humanize.Quote(r.argv[0]))
+		r.warnf("%s: waiting: %s is still running after SIGTERM, so the shard cannot be handed over; use --grace to limit the wait", r.title(), display.Quote(r.argv[0]))
 	}
 	s.OnEnded = func() {
 		exit := app.ExitCode(child.ExitStatus())

@@ -10,8 +10,8 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // A task is a command whose success is recorded in the cluster: that of once, cron, recv --ack or waitgroup run.
@@ -29,7 +29,7 @@ func (r *runner) runTask(c *client.Client, hold Hold, cmd *process.Command) (*pr
 		return child, err
 	}
 	sig := child.InterruptedBy()
-	return child, r.failure(humanize.Quote(r.argv[0])+" exited with 0 after "+unix.SignalName(sig)+", so it does not count as done",
+	return child, r.failure(display.Quote(r.argv[0])+" exited with 0 after "+unix.SignalName(sig)+", so it does not count as done",
 		"to let it finish during a shutdown, use SIGTERM and set --grace to more than its run time", app.ExitSignal+int(sig))
 }
 
@@ -45,7 +45,7 @@ func (r *runner) runAndComplete(ctx context.Context, c *client.Client, hold task
 func (r *runner) complete(ctx context.Context, hold taskHold) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.answerLimit(dialTimeout))
 	defer cancel()
-	err, succeeded := hold.complete(ctx), humanize.Quote(r.argv[0])+" succeeded, but "
+	err, succeeded := hold.complete(ctx), display.Quote(r.argv[0])+" succeeded, but "
 	switch {
 	case err == nil:
 		return nil

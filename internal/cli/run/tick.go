@@ -11,8 +11,8 @@ import (
 
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/schedule"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // This file holds the code that the once and cron commands share: parsing a schedule from the command line,
@@ -54,7 +54,7 @@ func registerZone(cmd *cobra.Command, zone *string) {
 func parseSchedule(cmd *cobra.Command, spec, zoneName string) (*schedule.Schedule, error) {
 	zone, err := schedule.Zone(zoneName)
 	if err != nil {
-		return nil, app.UsageError(cmd, "--tz "+humanize.Quote(zoneName)+": "+err.Error())
+		return nil, app.UsageError(cmd, "--tz "+display.Quote(zoneName)+": "+err.Error())
 	}
 	var s *schedule.Schedule
 	interval, err := app.ParseDuration(strings.TrimSpace(strings.TrimPrefix(spec, "@every ")))
@@ -67,7 +67,7 @@ func parseSchedule(cmd *cobra.Command, spec, zoneName string) (*schedule.Schedul
 		s, err = schedule.Every(interval)
 	}
 	if err != nil {
-		return nil, app.UsageError(cmd, "schedule "+humanize.Quote(spec)+": "+err.Error())
+		return nil, app.UsageError(cmd, "schedule "+display.Quote(spec)+": "+err.Error())
 	}
 	return s, nil
 }

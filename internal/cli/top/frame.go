@@ -10,7 +10,7 @@ import (
 	"github.com/clipperhouse/displaywidth"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const (
@@ -117,12 +117,12 @@ func clusterText(s *coordv1.StatusResponse) string {
 
 func countsText(s *coordv1.StatusResponse) string {
 	c := s.GetCounts()
-	return capitalize(joinWords(plural(c.GetSessions(), "session"), plural(c.GetHolds(), "hold"), humanize.Count(c.GetWaiters())+" waiting"))
+	return capitalize(joinWords(plural(c.GetSessions(), "session"), plural(c.GetHolds(), "hold"), display.Count(c.GetWaiters())+" waiting"))
 }
 
 // notice returns a warning that explains why the data may be stale, or "" if the data is current.
 func (m *model) notice() string {
-	old := "STALE DATA, read " + humanize.Duration(m.now.Sub(m.readAt).Truncate(time.Second)) + " ago: "
+	old := "STALE DATA, read " + display.Duration(m.now.Sub(m.readAt).Truncate(time.Second)) + " ago: "
 	switch {
 	case m.readErr != nil:
 		return old + m.readErr.Error()

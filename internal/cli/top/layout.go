@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A style determines how a line is highlighted.
@@ -41,7 +41,7 @@ type layout struct {
 // variation selectors, because terminals disagree about the width of a character that is followed by one.
 func (l layout) clean(s string) string {
 	var b strings.Builder
-	for _, r := range humanize.Sanitize(s) {
+	for _, r := range display.Sanitize(s) {
 		switch {
 		case r <= unicode.MaxASCII:
 			b.WriteRune(r)
@@ -218,7 +218,7 @@ func quote(name string) string {
 }
 
 func objectName(kind coordv1.Kind, name string) string {
-	return humanize.Kind(kind) + " " + quote(name)
+	return display.Kind(kind) + " " + quote(name)
 }
 
 // duration formats d in human-readable form. It returns "-" if d is nil.
@@ -226,7 +226,7 @@ func duration(d *durationpb.Duration) string {
 	if d == nil {
 		return "-"
 	}
-	return humanize.Duration(d.AsDuration())
+	return display.Duration(d.AsDuration())
 }
 
 // count formats n for a table cell. It shows zero as "-", so that the other numbers stand out.
@@ -234,13 +234,13 @@ func count(n int64) string {
 	if n == 0 {
 		return "-"
 	}
-	return humanize.Count(n)
+	return display.Count(n)
 }
 
-// plural is like humanize.Plural, but adds thousands separators.
+// plural is like display.Plural, but adds thousands separators.
 func plural(n int64, noun string) string {
 	if n < 2 {
-		return humanize.Plural(int(n), noun)
+		return display.Plural(int(n), noun)
 	}
-	return fmt.Sprintf("%s %ss", humanize.Count(n), noun)
+	return fmt.Sprintf("%s %ss", display.Count(n), noun)
 }

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // A subject identifies the object, session or hold that a row represents. The action keys apply to the
@@ -140,14 +140,14 @@ func rangeText(q query, shown int, total int64) string {
 	if shown == 0 || int64(shown) == total {
 		return ""
 	}
-	return fmt.Sprintf(" (%s to %s shown)", humanize.Count(q.offset+1), humanize.Count(q.offset+int64(shown)))
+	return fmt.Sprintf(" (%s to %s shown)", display.Count(q.offset+1), display.Count(q.offset+int64(shown)))
 }
 
 func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
 // refusal adds text that explains why the node rejected the view's query, and what the user can do.
 func (p *page) refusal(s *snapshot) {
-	reason := operror.Strip(operror.FromStatus(s.refusal)).Error()
+	reason := rpcerror.Strip(rpcerror.FromStatus(s.refusal)).Error()
 	switch {
 	case s.tooOld():
 		p.print(styleWarning, "This node is too old for coordctl top. Upgrade the nodes. To see their versions, run: coordctl status")

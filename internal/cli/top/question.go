@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A verb is a kind of action.
@@ -37,7 +37,7 @@ func (q *question) name() string {
 	s := &q.subject
 	switch q.verb {
 	case verbRevoke:
-		return "revoke session " + humanize.SessionID(s.session)
+		return "revoke session " + display.SessionID(s.session)
 	case verbRelease:
 		return "release " + objectName(s.kind, s.name)
 	default:
@@ -64,7 +64,7 @@ func (q *question) page(l layout) *page {
 	case verbRelease:
 		text = []string{
 			"Holder: " + partyText(s.hold),
-			fmt.Sprintf("Held for %s in session %s%s.", duration(s.hold.GetFor()), humanize.SessionID(s.session),
+			fmt.Sprintf("Held for %s in session %s%s.", duration(s.hold.GetFor()), display.SessionID(s.session),
 				when(s.hold.GetToken() != 0, fmt.Sprint(", with token ", s.hold.GetToken()))),
 			"Only this hold is affected, never a later one. If the client locked several names in one call, it loses all of them.",
 		}
@@ -140,7 +140,7 @@ func (q *question) revoke(ctx context.Context, cluster Cluster) (string, error) 
 		_, err := coordv1.NewSessionServiceClient(conn).RevokeSession(ctx, &coordv1.RevokeSessionRequest{SessionId: q.subject.session, Now: q.now})
 		return err
 	})
-	session := "Session " + humanize.SessionID(q.subject.session)
+	session := "Session " + display.SessionID(q.subject.session)
 	switch {
 	case err != nil:
 		return "", err

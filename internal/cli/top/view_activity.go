@@ -8,7 +8,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 const (
@@ -39,12 +39,12 @@ func (p *page) activity(s *snapshot) {
 	bars := groupIntervals(intervals, perBar)
 	bars = bars[max(0, len(bars)-width):]
 
-	p.print(stylePlain, "Cluster activity in the last hour; each bar is "+humanize.Duration(step*time.Duration(perBar)))
+	p.print(stylePlain, "Cluster activity in the last hour; each bar is "+display.Duration(step*time.Duration(perBar)))
 	rate := func(v float64) string { return strings.TrimSuffix(fmt.Sprintf("%.1f", v), ".0") }
 	p.chart("Longest wait for a grant", bars, width, func(b bar) float64 { return float64(b.longestWait) },
-		func(v float64) string { return humanize.Duration(time.Duration(v)) })
+		func(v float64) string { return display.Duration(time.Duration(v)) })
 	p.chart("Waiting calls", bars, width, func(b bar) float64 { return float64(b.waiting) },
-		func(v float64) string { return humanize.Count(int64(v)) })
+		func(v float64) string { return display.Count(int64(v)) })
 	p.chart("Grants per second", bars, width, func(b bar) float64 { return b.perSecond(b.grants) }, rate)
 	p.chart("Commits per second", bars, width, func(b bar) float64 { return b.perSecond(b.commits) }, rate)
 	p.print(stylePlain, fmt.Sprintf("%-*snow", max(width-3, 7), "1h ago"))

@@ -7,14 +7,14 @@ import (
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // objects lists the objects of all kinds.
 func (p *page) objects(s *snapshot) {
 	noun := "object"
 	if s.query.kind != coordv1.Kind_KIND_UNSPECIFIED {
-		noun = humanize.Kind(s.query.kind)
+		noun = display.Kind(s.query.kind)
 	}
 	p.objectList(s, noun, []column{
 		{title: "KIND", optional: 1},
@@ -26,7 +26,7 @@ func (p *page) objects(s *snapshot) {
 	}, func(f *coordv1.FoundObject) []string {
 		o := f.GetSummary()
 		return []string{
-			humanize.FoundKind(f), quote(o.GetName()), count(o.GetWaiting()), duration(f.GetLongestWait()),
+			display.FoundKind(f), quote(o.GetName()), count(o.GetWaiting()), duration(f.GetLongestWait()),
 			duration(o.GetHolder().GetFor()), when(s.inCycle(o), "[CYCLE] ") + holderOrState(f),
 		}
 	})
@@ -44,9 +44,9 @@ func (p *page) limiters(s *snapshot) {
 		o := f.GetSummary()
 		rate, burst, tokens := "-", "-", "-"
 		if b := o.GetBucket(); b != nil {
-			rate = humanize.Rate(b.GetRate())
+			rate = display.Rate(b.GetRate())
 			if b.GetRate() < math.MaxFloat64 {
-				burst, tokens = humanize.Count(b.GetBurst()), fmt.Sprintf("%.0f", math.Floor(o.GetTokens()))
+				burst, tokens = display.Count(b.GetBurst()), fmt.Sprintf("%.0f", math.Floor(o.GetTokens()))
 			}
 		}
 		return []string{quote(o.GetName()), rate, burst, tokens, count(o.GetWaiting()), duration(f.GetLongestWait())}
@@ -66,7 +66,7 @@ func (p *page) queues(s *snapshot) {
 		{title: "PROBLEMS", roomy: true},
 	}, func(f *coordv1.FoundObject) []string {
 		o := f.GetSummary()
-		elements := humanize.Count(o.GetHeld()) + "/" + humanize.Count(o.GetLimit())
+		elements := display.Count(o.GetHeld()) + "/" + display.Count(o.GetLimit())
 		if o.GetState() == coordv1.ObjectState_OBJECT_STATE_CHANNEL_CLOSED {
 			elements = "closed, " + elements
 		}
@@ -74,7 +74,7 @@ func (p *page) queues(s *snapshot) {
 		if f.GetDeadLetter() != "" {
 			dead = quote(f.GetDeadLetter())
 		}
-		problems := cmp.Or(humanize.QueueProblems(f.GetQueue()), "-")
+		problems := cmp.Or(display.QueueProblems(f.GetQueue()), "-")
 		if f.GetQueue() == nil && o.GetLimit() > 0 {
 			problems = "unknown" // the node is too old
 		}
@@ -91,7 +91,7 @@ func (p *page) objectList(s *snapshot, noun string, columns []column, cells func
 	p.total = s.objects.GetTotal()
 	title := listTitle(s.query, noun, len(found), p.total)
 	if n := s.objects.GetContended(); n > 0 {
-		title += ", " + humanize.Count(n) + " with waiters"
+		title += ", " + display.Count(n) + " with waiters"
 	}
 	p.print(stylePlain, title)
 	if n := s.contention.GetCycles(); n > 0 {
@@ -100,7 +100,7 @@ func (p *page) objectList(s *snapshot, noun string, columns []column, cells func
 	var rows []tableRow
 	for _, f := range found {
 		st := stylePlain
-		if f.GetDeadLetters() > 0 && s.query.view == viewQueues || slices.ContainsFunc(humanize.DiagnoseQueue(f.GetQueue()), needsAttention) {
+		if f.GetDeadLetters() > 0 && s.query.view == viewQueues || slices.ContainsFunc(display.DiagnoseQueue(f.GetQueue()), needsAttention) {
 			st = styleWarning
 		}
 		if s.inCycle(f.GetSummary()) || f.GetShards().GetUnowned() > 0 {
@@ -111,7 +111,7 @@ func (p *page) objectList(s *snapshot, noun string, columns []column, cells func
 	p.addList(columns, rows)
 }
 
-func needsAttention(f humanize.QueueFinding) bool { return f.Severity >= humanize.Warning }
+func needsAttention(f display.QueueFinding) bool { return f.Severity >= display.Warning }
 
 func (s *snapshot) inCycle(o *coordv1.ObjectSummary) bool {
 	i := slices.IndexFunc(s.contention.GetObjects(), func(c *coordv1.ContendedObject) bool { return c.GetKind() == o.GetKind() && c.GetName() == o.GetName() })
@@ -127,13 +127,13 @@ func foundSubject(f *coordv1.FoundObject) *subject {
 		deadLetter: f.GetDeadLetter(), deadLetters: f.GetDeadLetters(),
 	}
 	if h := o.GetHolder(); o.GetHolders() == 1 && h != nil && f.GetShards() == nil {
-		about.session, about.client, about.hold = h.GetSessionId(), humanize.Party(h), h
+		about.session, about.client, about.hold = h.GetSessionId(), display.Party(h), h
 	}
 	return about
 }
 
 func holderCount(o *coordv1.ObjectSummary) string {
-	if o.GetHolders() >= humanize.MaxHolders {
+	if o.GetHolders() >= display.MaxHolders {
 		return count(o.GetHolders()) + "+"
 	}
 	return count(o.GetHolders())
@@ -143,21 +143,21 @@ func holderCount(o *coordv1.ObjectSummary) string {
 // number of holders.
 func holderOrState(f *coordv1.FoundObject) string {
 	if f.GetShards() != nil {
-		return humanize.FoundShards(f)
+		return display.FoundShards(f)
 	}
 	o := f.GetSummary()
-	state, holder := humanize.Summary(o), ""
+	state, holder := display.Summary(o), ""
 	switch h := o.GetHolder(); {
 	case o.GetHolders() > 1:
-		holder = humanize.Holders(o.GetHolders())
+		holder = display.Holders(o.GetHolders())
 	case h.GetDelayed() != nil:
 		holder = "free in " + duration(h.GetDelayed())
 	case h.GetRevoked():
-		holder = "revoked: " + humanize.Party(h)
+		holder = "revoked: " + display.Party(h)
 	case h != nil:
-		holder = humanize.Party(h)
+		holder = display.Party(h)
 	}
-	return cmp.Or(joinWords(humanize.QueueProblems(f.GetQueue()), state, holder), "-")
+	return cmp.Or(joinWords(display.QueueProblems(f.GetQueue()), state, holder), "-")
 }
 
 // joinWords joins the parts that are not empty with commas.
@@ -184,7 +184,7 @@ func (p *page) members(s *snapshot) {
 	var problems []string
 	for _, h := range s.members.GetMembers() {
 		m := h.GetMember()
-		role, health, lag, applied, st := humanize.MemberRole(m), "healthy", "-", "-", stylePlain
+		role, health, lag, applied, st := display.MemberRole(m), "healthy", "-", "-", stylePlain
 		if h.GetAnswers() {
 			lag, applied = fmt.Sprint(h.GetLag()), fmt.Sprint(h.GetAppliedIndex())
 		}
@@ -197,7 +197,7 @@ func (p *page) members(s *snapshot) {
 		if h.GetProblem() != "" {
 			problems = append(problems, memberName(m)+": "+h.GetProblem())
 		}
-		problems = append(problems, humanize.NodeWarnings(memberName(m), h.GetDetails())...)
+		problems = append(problems, display.NodeWarnings(memberName(m), h.GetDetails())...)
 		rows = append(rows, tableRow{cells: []string{memberName(m), role, health, lag, applied, cmp.Or(m.GetClientAddress(), "-"), m.GetPeerAddress()}, style: st})
 	}
 	p.print(stylePlain, capitalize(plural(int64(len(rows)), "member"))+"; lag is measured in log entries")

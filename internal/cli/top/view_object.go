@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display"
+	"coordd.dev/internal/display/shell"
 )
 
 // object shows one object with its holders, its queue, its dead letters and its history.
@@ -14,14 +14,14 @@ func (p *page) object(s *snapshot) {
 	q, x := s.query, s.object.GetExplanation()
 	d := x.GetDescription()
 	p.about = &subject{kind: q.kind, name: q.name, deadLetter: d.GetRetryPolicy().GetDeadLetter(), deadLetters: s.object.GetDeadLetters()}
-	if set := humanize.ShardSetIn(s.object); set != nil {
+	if set := display.ShardSetIn(s.object); set != nil {
 		p.shards(set)
 		return
 	}
 	p.total = d.GetWaiting()
 	state := "no holders or waiters"
-	if humanize.Exists(d) {
-		state = humanize.State(d)
+	if display.Exists(d) {
+		state = display.State(d)
 	}
 	p.print(styleHeading, capitalize(objectName(q.kind, q.name))+": "+state)
 	hold, holders, waiters := "hold", "Holders", "Queue"
@@ -34,7 +34,7 @@ func (p *page) object(s *snapshot) {
 			capitalize(hold), duration(t.GetMedian()), duration(t.GetP90()), duration(t.GetLongest()), plural(t.GetCount(), hold)))
 	}
 	if next := x.GetExpectedWaitOfNext(); next != nil {
-		p.print(stylePlain, "A new call would wait "+humanize.Approximately(next.AsDuration())+".")
+		p.print(stylePlain, "A new call would wait "+display.Approximately(next.AsDuration())+".")
 	}
 	p.holders(holders, d.GetHolders())
 	p.queue(waiters, q, x)
@@ -44,7 +44,7 @@ func (p *page) object(s *snapshot) {
 
 // queueStatus shows the problems of a channel's queue, and its activity. q may be nil.
 func (p *page) queueStatus(name string, q *coordv1.QueueStatus) {
-	findings := humanize.DiagnoseQueue(q)
+	findings := display.DiagnoseQueue(q)
 	for _, f := range findings {
 		st := stylePlain
 		if needsAttention(f) {
@@ -52,7 +52,7 @@ func (p *page) queueStatus(name string, q *coordv1.QueueStatus) {
 		}
 		p.print(st, f.Text+" "+f.Advice)
 	}
-	for _, line := range humanize.QueueActivity(q) {
+	for _, line := range display.QueueActivity(q) {
 		p.print(stylePlain, line)
 	}
 	if findings != nil {
@@ -72,14 +72,14 @@ func (p *page) partSubject(id string, session uint64, client string) *subject {
 }
 
 func (p *page) partySubject(party *coordv1.Party) *subject {
-	return p.partSubject(fmt.Sprint("call ", party.GetSessionId(), party.GetSeq(), party.GetSide()), party.GetSessionId(), humanize.Party(party))
+	return p.partSubject(fmt.Sprint("call ", party.GetSessionId(), party.GetSeq(), party.GetSide()), party.GetSessionId(), display.Party(party))
 }
 
 func (p *page) holders(title string, holders []*coordv1.Party) {
 	if len(holders) == 0 {
 		return
 	}
-	p.heading(title + when(len(holders) >= humanize.MaxHolders, fmt.Sprintf(" (the first %d)", len(holders))))
+	p.heading(title + when(len(holders) >= display.MaxHolders, fmt.Sprintf(" (the first %d)", len(holders))))
 	var rows []tableRow
 	for _, h := range holders {
 		about, st := p.partySubject(h), stylePlain
@@ -88,13 +88,13 @@ func (p *page) holders(title string, holders []*coordv1.Party) {
 			st = styleWarning
 		}
 		lease, token := "-", "-"
-		if humanize.HasLease(h) && h.GetDelayed() == nil {
-			lease = humanize.Duration(humanize.LeaseLeft(h))
+		if display.HasLease(h) && h.GetDelayed() == nil {
+			lease = display.Duration(display.LeaseLeft(h))
 		}
 		if h.GetToken() != 0 {
 			token = fmt.Sprint(h.GetToken())
 		}
-		rows = append(rows, tableRow{[]string{partyText(h), duration(h.GetFor()), lease, token, humanize.SessionID(h.GetSessionId())}, st, about})
+		rows = append(rows, tableRow{[]string{partyText(h), duration(h.GetFor()), lease, token, display.SessionID(h.GetSessionId())}, st, about})
 	}
 	p.addTable([]column{
 		{title: "CLIENT", roomy: true},
@@ -115,11 +115,11 @@ func partyText(party *coordv1.Party) string {
 		when(party.GetCount() > 1, "count "+count(party.GetCount())),
 		when(party.GetSide() == coordv1.Side_SIDE_SEND, "sends"),
 		when(party.GetSide() == coordv1.Side_SIDE_RECEIVE, "receives"),
-		when(humanize.IsBackingOff(party), "backing off"),
-		when(party.GetPriority() != 0 && !humanize.IsBackingOff(party), fmt.Sprint("priority ", party.GetPriority())),
+		when(display.IsBackingOff(party), "backing off"),
+		when(party.GetPriority() != 0 && !display.IsBackingOff(party), fmt.Sprint("priority ", party.GetPriority())),
 		when(party.GetGroup() != "", "group "+quote(party.GetGroup())),
 	)
-	return when(details != "", "["+details+"] ") + humanize.Party(party) + when(party.GetValue() != "", ", value "+quote(party.GetValue()))
+	return when(details != "", "["+details+"] ") + display.Party(party) + when(party.GetValue() != "", ", value "+quote(party.GetValue()))
 }
 
 func (p *page) queue(title string, q query, x *coordv1.ExplainObjectResponse) {
@@ -134,7 +134,7 @@ func (p *page) queue(title string, q query, x *coordv1.ExplainObjectResponse) {
 		if i < len(x.GetExpectedWaits()) {
 			expected = duration(x.GetExpectedWaits()[i])
 		}
-		cells := []string{count(q.offset + int64(i) + 1), partyText(w), duration(w.GetFor()), expected, humanize.SessionID(w.GetSessionId())}
+		cells := []string{count(q.offset + int64(i) + 1), partyText(w), duration(w.GetFor()), expected, display.SessionID(w.GetSessionId())}
 		rows = append(rows, tableRow{cells, stylePlain, p.partySubject(w)})
 	}
 	p.addTable([]column{
@@ -154,7 +154,7 @@ func (p *page) deadLetters(o *coordv1.GetObjectResponse) {
 	p.heading(plural(o.GetDeadLetters(), "dead letter") + " in " + quote(p.about.deadLetter) + rangeText(query{}, len(first), o.GetDeadLetters()))
 	var rows []tableRow
 	for i, l := range first {
-		rows = append(rows, tableRow{[]string{count(l.GetAttempts()), cmp.Or(humanize.OneLine(l.GetReason()), "-")}, stylePlain, p.partSubject(fmt.Sprint("dead ", i), 0, "")})
+		rows = append(rows, tableRow{[]string{count(l.GetAttempts()), cmp.Or(display.OneLine(l.GetReason()), "-")}, stylePlain, p.partSubject(fmt.Sprint("dead ", i), 0, "")})
 	}
 	p.addTable([]column{{title: "ATTEMPTS", number: true}, {title: "REASON"}}, rows)
 }
@@ -166,9 +166,9 @@ func (p *page) history(o *coordv1.GetObjectResponse) {
 	p.heading("History")
 	var rows []tableRow
 	for _, h := range o.GetHistory() {
-		verb, reason := humanize.Ending(p.about.kind, h.GetEndReason())
-		client := humanize.Client(h.GetSessionId(), h.GetWho(), h.GetNote())
-		ago := humanize.Duration(o.GetNow().AsTime().Sub(h.GetEnded().AsTime())) + " ago"
+		verb, reason := display.Ending(p.about.kind, h.GetEndReason())
+		client := display.Client(h.GetSessionId(), h.GetWho(), h.GetNote())
+		ago := display.Duration(o.GetNow().AsTime().Sub(h.GetEnded().AsTime())) + " ago"
 		about := p.partSubject(fmt.Sprint("past ", h.GetRevision()), h.GetSessionId(), client)
 		rows = append(rows, tableRow{[]string{ago, client, duration(h.GetHeld()), verb + when(reason != "", ": "+reason)}, stylePlain, about})
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 func (p *page) sessions(s *snapshot) {
@@ -14,7 +14,7 @@ func (p *page) sessions(s *snapshot) {
 	p.print(stylePlain, listTitle(s.query, "session", len(s.sessions.GetSessions()), p.total)+when(s.own, " of your principal"))
 	var rows []tableRow
 	for _, x := range s.sessions.GetSessions() {
-		id, st := humanize.SessionID(x.GetSessionId()), stylePlain
+		id, st := display.SessionID(x.GetSessionId()), stylePlain
 		if x.GetRevoked() {
 			st = styleWarning
 		}
@@ -34,7 +34,7 @@ func (p *page) sessions(s *snapshot) {
 }
 
 func sessionClient(s *coordv1.Session) string {
-	return humanize.Client(s.GetSessionId(), s.GetWho(), "")
+	return display.Client(s.GetSessionId(), s.GetWho(), "")
 }
 
 // foundSession returns the session that a viewSession query found. It returns nil if the session has ended or
@@ -49,7 +49,7 @@ func (s *snapshot) foundSession() *coordv1.Session {
 // session shows one session with the objects that it holds and waits for.
 func (p *page) session(s *snapshot) {
 	id, x := s.query.session, s.foundSession()
-	title := "Session " + humanize.SessionID(id)
+	title := "Session " + display.SessionID(id)
 	if x == nil && s.sessions != nil {
 		p.print(styleHeading, title+" has ended.")
 		return
@@ -99,7 +99,7 @@ func (p *page) sessionObjects(s *snapshot) {
 		if about.session != id {
 			about.session, about.client, about.hold = id, p.about.client, nil
 		}
-		rows = append(rows, tableRow{[]string{humanize.Role(f), humanize.FoundKind(f), quote(o.GetName()), count(o.GetWaiting()), holderOrState(f)}, stylePlain, about})
+		rows = append(rows, tableRow{[]string{display.Role(f), display.FoundKind(f), quote(o.GetName()), count(o.GetWaiting()), holderOrState(f)}, stylePlain, about})
 	}
 	p.addTable([]column{
 		{title: "ROLE"},
@@ -123,7 +123,7 @@ func sessionSummary(s *snapshot) []string {
 	}
 	for _, f := range s.objects.GetObjects() {
 		o := f.GetSummary()
-		lines = append(lines, "  "+humanize.Role(f)+" "+humanize.FoundKind(f)+" "+quote(o.GetName()))
+		lines = append(lines, "  "+display.Role(f)+" "+display.FoundKind(f)+" "+quote(o.GetName()))
 	}
 	if more := s.objects.GetTotal() - int64(len(s.objects.GetObjects())); more > 0 {
 		lines = append(lines, "  and "+plural(more, "more object"))

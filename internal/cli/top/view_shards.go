@@ -1,11 +1,11 @@
 package top
 
-import "coordd.dev/internal/humanize"
+import "coordd.dev/internal/display"
 
 // shards renders a shard set. It is used instead of the ordinary page for the set's semaphore.
-func (p *page) shards(s *humanize.ShardSet) {
+func (p *page) shards(s *display.ShardSet) {
 	p.print(styleHeading, "Shards "+quote(s.Name)+": "+s.Summary())
-	styles := map[humanize.Severity]style{humanize.Info: stylePlain, humanize.Warning: styleWarning, humanize.Danger: styleDanger}
+	styles := map[display.Severity]style{display.Info: stylePlain, display.Warning: styleWarning, display.Danger: styleDanger}
 	for _, f := range s.Findings() {
 		p.print(styles[f.Severity], f.Text)
 	}
@@ -17,7 +17,7 @@ func (p *page) shards(s *humanize.ShardSet) {
 	table := s.Table()
 	for i, m := range s.Members {
 		about, st := p.partySubject(m.Party), stylePlain
-		if m.Role == humanize.ShardWorker {
+		if m.Role == display.ShardWorker {
 			about.hold = m.Party
 		}
 		if m.Remarkable() {

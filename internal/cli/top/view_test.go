@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 	"coordd.dev/internal/server/apierror"
 )
 
@@ -120,15 +120,15 @@ func TestForbiddenViewsSaySo(t *testing.T) {
 	}
 }
 
-// coordctl get prints humanize.Contents, and coordctl describe humanize.State.
+// coordctl get prints display.Contents, and coordctl describe display.State.
 func TestSameWordsAsGetAndDescribe(t *testing.T) {
 	node := newNode("")
 	node.answers["SearchObjects"] = `total: 1 objects {summary {kind: KIND_MAP name: "config" held: 2 stored: true}}`
 	node.answers["GetObject"] = `explanation {description {kind: KIND_MAP held: 2 bytes: 4 stored: true}}`
 	u := newUser(t, Config{}, node)
-	u.sees(humanize.Contents(&coordv1.ObjectSummary{Kind: coordv1.Kind_KIND_MAP, Held: 2}))
+	u.sees(display.Contents(&coordv1.ObjectSummary{Kind: coordv1.Kind_KIND_MAP, Held: 2}))
 	u.types("Enter")
-	u.sees("Map config: " + humanize.State(&coordv1.Description{Kind: coordv1.Kind_KIND_MAP, Held: 2, Bytes: 4, Stored: true}))
+	u.sees("Map config: " + display.State(&coordv1.Description{Kind: coordv1.Kind_KIND_MAP, Held: 2, Bytes: 4, Stored: true}))
 }
 
 func TestObjectShowsDeadLetters(t *testing.T) {

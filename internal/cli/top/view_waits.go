@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/display"
 )
 
 // A graph renders the contention graph, which shows who is waiting for whom, onto a page.
@@ -38,7 +38,7 @@ func (p *page) waits(s *snapshot) {
 	if c.GetCut() {
 		p.print(styleWarning, "There are too many waiting calls to check, so some cycles may not be shown.")
 	}
-	if text := humanize.WorkerWaits(c); text != "" {
+	if text := display.WorkerWaits(c); text != "" {
 		p.print(stylePlain, text)
 	}
 	p.fixed = len(p.rows)
@@ -58,7 +58,7 @@ func (g *graph) edgesOf(object int32, holds bool) []*coordv1.ContentionEdge {
 
 func (g *graph) clientOf(e *coordv1.ContentionEdge) string {
 	c := g.clients[e.GetClient()]
-	return humanize.Holder(e.GetSessionId(), c.GetWho(), e.GetNote(), c.GetRedis())
+	return display.Holder(e.GetSessionId(), c.GetWho(), e.GetNote(), c.GetRedis())
 }
 
 func (g *graph) objectOf(e *coordv1.ContentionEdge) string {
@@ -142,7 +142,7 @@ func (p *page) refusedDeadlock(n int, r *coordv1.RefusedDeadlock) {
 			holds = append(holds, objectName(h.GetKind(), h.GetName()))
 		}
 		wants := w.GetWants()
-		text := fmt.Sprintf("  %s %swanted %s", humanize.Client(w.GetSessionId(), w.GetWho(), w.GetNote()),
+		text := fmt.Sprintf("  %s %swanted %s", display.Client(w.GetSessionId(), w.GetWho(), w.GetNote()),
 			when(len(holds) > 0, "held "+joinWords(holds...)+" and "), objectName(wants.GetKind(), wants.GetName()))
 		p.item(stylePlain, &subject{id: fmt.Sprint("refused ", n, i), opens: viewObject, kind: wants.GetKind(), name: wants.GetName()},
 			text+when(wants.GetSite() != "", " at "+wants.GetSite()))

@@ -284,7 +284,7 @@
 //
 // # Rules: Redis keys
 //
-// Package keyop describes the ops. Packages internal/server/keys and internal/node/redis document the
+// Package keyop describes the ops. Packages internal/server/keys and internal/frontend/redis document the
 // remaining R rules.
 //
 // R2. When a Redis client acquires a lock, the state machine creates a dedicated session, called a key

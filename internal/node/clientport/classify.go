@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"sync"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 )
 
 // A conn is a connection whose first bytes were read ahead. Read replays those bytes first. Later reads go

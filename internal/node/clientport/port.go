@@ -7,7 +7,7 @@ import (
 	"net"
 	"sync"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 )
 
 // A Port is the gRPC server's listener. Its HTTP method returns the HTTP server's listener.

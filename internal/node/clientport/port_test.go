@@ -26,8 +26,8 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/test/bufconn"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node/clientport"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv"
 )
 

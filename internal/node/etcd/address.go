@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 )

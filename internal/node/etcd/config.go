@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/datadir"
 	"go.uber.org/zap"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/raftstore"
 )
 

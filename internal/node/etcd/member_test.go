@@ -19,8 +19,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/goleak"
 
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/raftstore"

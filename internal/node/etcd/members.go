@@ -20,9 +20,9 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.uber.org/zap"
 
-	"coordd.dev/internal/etcderr"
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/etcdlog/etcderr"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
-	"coordd.dev/internal/durable"
+	"coordd.dev/internal/platform/durable"
 )
 
 // This file prepares a member's data before etcd reads it (invariant 4). It works around two problems: etcd

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 )

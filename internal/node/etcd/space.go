@@ -11,7 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/storage/datadir"
 
-	"coordd.dev/internal/durable"
+	"coordd.dev/internal/platform/durable"
 	"coordd.dev/raftstore"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 )
 
 // etcd's outbound connections can be configured only with file names. etcd reads the certificate and key

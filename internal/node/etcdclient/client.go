@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/etcderr"
+	"coordd.dev/internal/rpc/certs"
+	"coordd.dev/raftstore/etcdlog/etcderr"
 )
 
 // A Client is an etcd client that stays on one healthy member. All calls go to that member, including

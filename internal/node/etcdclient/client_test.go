@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/testenv"
 )
 

@@ -10,7 +10,7 @@ import (
 	"net"
 	"strings"
 
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
 )
 
 // Config configures a [Client]. Endpoints and ProbeKey are required.

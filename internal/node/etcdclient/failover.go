@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 )
 
 // Failing over from an unresponsive member takes at most probeInterval + minPatience + retryInterval, plus the time

@@ -11,8 +11,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"coordd.dev/internal/etcderr"
 	"coordd.dev/internal/testenv"
+	"coordd.dev/raftstore/etcdlog/etcderr"
 )
 
 // forEachSetup runs a test for each fault, with and without a load balancer and authentication.

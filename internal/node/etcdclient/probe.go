@@ -8,7 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 )
 
 var errFollower = errors.New("the member is not etcd's leader")

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft/hrafttest"
 )

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 

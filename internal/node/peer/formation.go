@@ -14,9 +14,9 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
-	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/server/sleep"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/raftstore"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 )
 
 // DialCalls opens a connection for forwarding client calls to another member.

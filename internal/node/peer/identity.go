@@ -12,8 +12,8 @@ import (
 	"sync"
 	"syscall"
 
-	"coordd.dev/internal/durable"
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/durable"
+	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/raftstore"
 )
 

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"time"
 
-	"coordd.dev/internal/failpoint"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/raftstore"
 )
 

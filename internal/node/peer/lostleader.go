@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 

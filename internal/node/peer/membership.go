@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display/shell"
 	"coordd.dev/raftstore"
 )
 

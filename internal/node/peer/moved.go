@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/server/sleep"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"coordd.dev/internal/durable"
+	"coordd.dev/internal/platform/durable"
 	"coordd.dev/raftstore"
 )
 

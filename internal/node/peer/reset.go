@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"coordd.dev/internal/durable"
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/durable"
+	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/raftstore"
 )
 

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/raftstore"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"google.golang.org/grpc/test/bufconn"
 
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/raftstore"
 )
 

@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/server/rights"
 )
 

@@ -13,10 +13,10 @@ import (
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/telemetry"
 )
 
 // Limits on blocked calls, each of which needs a goroutine.

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/capacity"
 )

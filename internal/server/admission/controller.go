@@ -13,13 +13,13 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/rights"
-	"coordd.dev/internal/telemetry"
 )
 
 // Config configures a Controller.

@@ -9,12 +9,12 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/platform/telemetry"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/usage"
-	"coordd.dev/internal/telemetry"
 )
 
 // This file checks ops that would grow the state before those ops reach the log. An op is rejected if the nodes have no
@@ -175,11 +175,11 @@ func (c *Controller) exceededQuota(caller *Caller, o *protocol.Outcome) (quota.U
 }
 
 // explainCapacity describes the current usage of the resource that caused a rejection.
-func (c *Controller) explainCapacity(caller *Caller, reason int64) (capacity.Usage, *operror.Error) {
+func (c *Controller) explainCapacity(caller *Caller, reason int64) (capacity.Usage, *rpcerror.Error) {
 	usages := c.cfg.Capacity.Usages()
 	i := slices.IndexFunc(usages, func(u capacity.Usage) bool { return !u.Assumed && reasonOf(u.Resource) == reason })
 	if i < 0 { // the voter with that limit has been removed since the rejection
-		return capacity.Usage{}, operror.New("", "a node was low on memory or disk space", "check `coordctl usage`")
+		return capacity.Usage{}, rpcerror.New("", "a node was low on memory or disk space", "check `coordctl usage`")
 	}
 	return usages[i], usage.ExplainCapacity(c.cfg.Capacity, usages[i], c.Reader(caller))
 }

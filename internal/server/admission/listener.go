@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/certs"
-	"coordd.dev/internal/telemetry"
+	"coordd.dev/internal/platform/telemetry"
+	"coordd.dev/internal/rpc/certs"
 )
 
 // ConnectionLimits limit the number of open connections on a listener.

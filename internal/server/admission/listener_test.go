@@ -8,8 +8,8 @@ import (
 	"sync"
 	"testing"
 
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/admission"
-	"coordd.dev/internal/telemetry"
 )
 
 // A fakeListener accepts the connections that it is given.

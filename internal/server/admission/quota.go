@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/telemetry"
 )
 
 // A Quota limits how much of a node one client may use. A client is a principal if access control is enabled, and

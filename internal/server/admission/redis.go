@@ -7,10 +7,10 @@ import (
 	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/rights"

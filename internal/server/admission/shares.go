@@ -7,11 +7,11 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/quota"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/rights"
-	"coordd.dev/internal/server/sleep"
 	"coordd.dev/internal/server/usage"
 )
 
@@ -71,7 +71,7 @@ func (c *Controller) ReadableKinds(ctx context.Context, prefix string) (kinds []
 }
 
 // ExplainQuota explains why a quota rejected a call, revealing only what the caller may know.
-func (c *Controller) ExplainQuota(caller *Caller, u quota.Usage) *operror.Error {
+func (c *Controller) ExplainQuota(caller *Caller, u quota.Usage) *rpcerror.Error {
 	if u.Client == quota.Cluster && c.seesAllClients(caller) {
 		return usage.Explain(u, c.cfg.Ledger())
 	}

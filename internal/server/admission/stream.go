@@ -8,8 +8,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/capacity"
-	"coordd.dev/internal/telemetry"
 )
 
 // AdmitStream counts a stream against its client's quota until Leave is called. It rejects the stream

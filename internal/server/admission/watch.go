@@ -2,9 +2,9 @@ package admission
 
 import (
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/capacity"
-	"coordd.dev/internal/telemetry"
 )
 
 // admitWatch returns an error if the nodes have no room for another watch. Followers run this check too, because

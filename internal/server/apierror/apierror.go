@@ -19,7 +19,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/raftstore"
 )
 
@@ -116,11 +116,11 @@ func codeOf(reason coordv1.Reason) codes.Code {
 // without the action, because coordctl prints its own description of the action. The remaining
 // arguments attach optional machine-readable details.
 func New(reason coordv1.Reason, action, cause, hint string, metadata map[string]string, more ...proto.Message) error {
-	st := status.New(codeOf(reason), shortMessage(operror.New(action, cause, hint).Error()))
-	all := operror.New(Shorten(action, maxPartBytes), shortMessage(cause), Shorten(hint, maxPartBytes)).Metadata()
+	st := status.New(codeOf(reason), shortMessage(rpcerror.New(action, cause, hint).Error()))
+	all := rpcerror.New(Shorten(action, maxPartBytes), shortMessage(cause), Shorten(hint, maxPartBytes)).Metadata()
 	maps.Copy(all, metadata)
 	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{
-		Domain:   operror.Domain,
+		Domain:   rpcerror.Domain,
 		Reason:   strings.TrimPrefix(reason.String(), "REASON_"),
 		Metadata: all,
 	}}
@@ -138,12 +138,12 @@ func HasReason(err error) bool { return ReasonOf(err) != coordv1.Reason_REASON_U
 
 // ReasonOf returns the reason of an error created by New, or REASON_UNSPECIFIED.
 func ReasonOf(err error) coordv1.Reason {
-	return coordv1.Reason(coordv1.Reason_value["REASON_"+operror.Info(err).GetReason()])
+	return coordv1.Reason(coordv1.Reason_value["REASON_"+rpcerror.Info(err).GetReason()])
 }
 
-// Wrap is like New, but takes the cause and the hint from err (see [operror.Strip]).
+// Wrap is like New, but takes the cause and the hint from err (see [rpcerror.Strip]).
 func Wrap(reason coordv1.Reason, action string, err error, more ...proto.Message) error {
-	e := operror.Strip(err)
+	e := rpcerror.Strip(err)
 	return New(reason, action, e.Cause.Error(), e.Hint, nil, more...)
 }
 

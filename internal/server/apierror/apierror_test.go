@@ -13,7 +13,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/raftstore"
 )
 
@@ -96,12 +96,12 @@ func TestMetadataCarriesMessageParts(t *testing.T) {
 		{Invalid("lock a: b; c", "a: b; c is repeated", "remove a: b; c"), map[string]string{"op": "lock a: b; c", "cause": "a: b; c is repeated", "hint": "remove a: b; c"}},
 		{Unfit("", "a: b; c", ""), map[string]string{"cause": "a: b; c"}},
 		{Stopping("n2"), map[string]string{"cause": "the node is shutting down", "hint": "use another node", "nodes": "n2"}},
-		{Wrap(coordv1.Reason_REASON_UNFIT, "upgrade", operror.New("", "a; b is down", "start it")), map[string]string{"op": "upgrade", "cause": "a; b is down", "hint": "start it"}},
+		{Wrap(coordv1.Reason_REASON_UNFIT, "upgrade", rpcerror.New("", "a; b is down", "start it")), map[string]string{"op": "upgrade", "cause": "a; b is down", "hint": "start it"}},
 	} {
 		if got := errorInfo(test.err).GetMetadata(); !maps.Equal(got, test.want) {
 			t.Errorf("metadata = %q, want %q", got, test.want)
 		}
-		if got, want := operror.FromStatus(test.err).Error(), status.Convert(test.err).Message(); got != want {
+		if got, want := rpcerror.FromStatus(test.err).Error(), status.Convert(test.err).Message(); got != want {
 			t.Errorf("joined parts = %q, want %q", got, want)
 		}
 	}

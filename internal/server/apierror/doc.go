@@ -2,7 +2,7 @@
 //
 // Each error is a gRPC status with an ErrorInfo detail, which carries the reason (coordv1.Reason) and
 // machine-readable metadata. The message has the form "op: cause; hint". The metadata also carries
-// these three parts separately, so that clients never have to parse the message (see package operror).
+// these three parts separately, so that clients never have to parse the message (see package rpcerror).
 // Package client converts reasons back into Go errors.
 //
 // This package maps reasons to gRPC codes. It also defines the errors that several services return

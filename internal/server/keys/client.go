@@ -15,10 +15,10 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/oidc"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/telemetry"
 )
 
 const (

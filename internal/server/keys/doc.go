@@ -1,4 +1,4 @@
-// Package keys executes Redis commands against the cluster. The Redis front end (internal/node/redis)
+// Package keys executes Redis commands against the cluster. The Redis front end (internal/frontend/redis)
 // passes each command in as a keyop.Op and formats the result. The locking logic is in the state
 // machine. The code uses the name "take" for a command that acquires a key, such as SET NX.
 //

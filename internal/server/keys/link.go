@@ -9,9 +9,9 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/server/sleep"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/time/rate"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/replica"
-	"coordd.dev/internal/telemetry"
 	"coordd.dev/raftstore"
 )
 

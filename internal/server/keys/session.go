@@ -9,8 +9,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/server/sleep"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/failpoint"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/server/replica"
-	"coordd.dev/internal/server/sleep"
 	"coordd.dev/raftstore"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/operror"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/raftstore"
 )
 
@@ -80,10 +80,10 @@ func (r *Reconciler) NextVersion(ctx context.Context, now uint64) (uint64, error
 	case v.latest <= now:
 		return now, nil
 	case v.silent != "":
-		return 0, operror.New("", fmt.Sprintf("member %s is unreachable", v.silent),
+		return 0, rpcerror.New("", fmt.Sprintf("member %s is unreachable", v.silent),
 			fmt.Sprintf("start it with the new coordd, or run: coordctl member rm %s", shell.Operand(v.silent)))
 	case v.common <= now:
-		return 0, operror.New("", fmt.Sprintf("member %s supports only version %d of the state machine", v.oldest, v.common), "upgrade coordd on that member first")
+		return 0, rpcerror.New("", fmt.Sprintf("member %s supports only version %d of the state machine", v.oldest, v.common), "upgrade coordd on that member first")
 	default:
 		return v.common, nil
 	}

@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/net/http/httpproxy"
 
-	"coordd.dev/internal/durable"
+	"coordd.dev/internal/platform/durable"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/net/http/httpproxy"
 
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
 )
 
 const (

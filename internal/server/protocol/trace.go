@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/metadata"
 
-	"coordd.dev/internal/telemetry"
+	"coordd.dev/internal/platform/telemetry"
 )
 
 // callerTraceKey is the metadata key under which a forwarded call carries its client's encoded trace

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/server/sleep"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/raftstore"
 )
 

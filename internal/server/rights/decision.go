@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // Authorize reports whether the principal may apply a verb to a resource. If not, it also returns a reason that can
@@ -51,11 +51,11 @@ func (r *Rights) Explain(principal string, v Verb, on Resource) Decision {
 func ParseRight(verb, resource string) (v Verb, on Resource, err error) {
 	v, ok := parseVerb(verb)
 	if !ok {
-		return v, on, operror.New("", fmt.Sprintf("%.40q is not a verb", verb), "use read, acquire or admin")
+		return v, on, rpcerror.New("", fmt.Sprintf("%.40q is not a verb", verb), "use read, acquire or admin")
 	}
 	kind, name, named := strings.Cut(resource, "/")
 	if on.Kind, ok = parseKind(kind); !ok {
-		return v, on, operror.New("", fmt.Sprintf("%.40q is not a kind", kind), fmt.Sprintf("use %s", kindNames))
+		return v, on, rpcerror.New("", fmt.Sprintf("%.40q is not a kind", kind), fmt.Sprintf("use %s", kindNames))
 	}
 	switch {
 	case on.Kind == Cluster:
@@ -65,10 +65,10 @@ func ParseRight(verb, resource string) (v Verb, on Resource, err error) {
 	}
 	on.Name, on.Prefix = strings.CutSuffix(name, "*")
 	if fault := nameFault(on.Name); fault != "" {
-		return v, on, operror.New("", fault, "specify a name, or a prefix that ends with *")
+		return v, on, rpcerror.New("", fault, "specify a name, or a prefix that ends with *")
 	}
 	if on.Kind == AnyKind && !on.Prefix {
-		return v, on, operror.New("", "an exact name needs a kind", "specify the object kind, or use a prefix that ends with *")
+		return v, on, rpcerror.New("", "an exact name needs a kind", "specify the object kind, or use a prefix that ends with *")
 	}
 	return v, on, nil
 }

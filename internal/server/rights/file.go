@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"coordd.dev/internal/core/quota"
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
 	"coordd.dev/internal/server/oidc"
 )
 

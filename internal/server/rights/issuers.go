@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
 	"coordd.dev/internal/server/oidc"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/input"
+	"coordd.dev/internal/platform/input"
 	"coordd.dev/internal/server/oidc"
 )
 

@@ -11,7 +11,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/multistream"
+	"coordd.dev/internal/rpc/multistream"
 	"coordd.dev/internal/server/protocol"
 )
 

@@ -8,22 +8,22 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/quota"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/platform/telemetry"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/capacity"
-	"coordd.dev/internal/telemetry"
 )
 
 // ExplainCapacity describes the usage of one of a node's resources, and suggests a remedy. It names the
 // client with the highest usage only if reader is that client or is quota.Cluster, which may see all
 // clients.
-func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *operror.Error {
+func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *rpcerror.Error {
 	switch u.Resource {
 	case capacity.EtcdDatabase:
-		return operror.New("", fmt.Sprintf("%s: it holds %s, including history and other programs' data, and coordd's limit is %s of its %s quota (limit %s)",
+		return rpcerror.New("", fmt.Sprintf("%s: it holds %s, including history and other programs' data, and coordd's limit is %s of its %s quota (limit %s)",
 			core.EtcdIsFull, byteSize(u.Used), byteSize(u.Bytes), byteSize(u.Budget), u.Resource.QuotaName()),
 			"write less until etcd compacts its history, delete data, or "+enlargeEtcd(u))
 	case capacity.SmallestDisk:
-		return operror.New("", fmt.Sprintf("node %s is low on disk space: the cluster holds %s, and the node can hold %s with its budget of %s (%s)",
+		return rpcerror.New("", fmt.Sprintf("node %s is low on disk space: the cluster holds %s, and the node can hold %s with its budget of %s (%s)",
 			u.Node, byteSize(u.Used), byteSize(u.Max), byteSize(u.Budget), u.Resource.QuotaName()),
 			"give it more disk space; if its disk fills up, the cluster continues without it")
 	default:
@@ -42,18 +42,18 @@ func ExplainCapacity(g *capacity.Guard, u capacity.Usage, reader quota.Client) *
 	}
 	switch largest := g.Largest(u.Resource); {
 	case u.Bytes == 0 || largest.Size == 0: // a cleanup would not help
-		return operror.New("", text, enlarge)
+		return rpcerror.New("", text, enlarge)
 	case reader != quota.Cluster && reader != largest.Client:
-		return operror.New("", text, "ask an administrator to run `coordctl usage`, or to "+enlarge)
+		return rpcerror.New("", text, "ask an administrator to run `coordctl usage`, or to "+enlarge)
 	case largest.Resource == 0:
-		return operror.New("", fmt.Sprintf("%s, and %s %s in session streams, watches and waiting calls", text, subject(largest.Client), byteSize(largest.Used)),
+		return rpcerror.New("", fmt.Sprintf("%s, and %s %s in session streams, watches and waiting calls", text, subject(largest.Client), byteSize(largest.Used)),
 			enlarge+", or stop some of the processes that `coordctl session ls` lists")
 	default:
 		hint := advice(largest.Usage) + "; or " + enlarge
 		if largest.Resource == quota.ChannelBytes { // a purge loses jobs, so it is not the first choice
 			hint = "let receivers drain the channels; or " + hint
 		}
-		return operror.New("", fmt.Sprintf("%s, and %s %s %s", text, subject(largest.Client), amount(largest.Resource, largest.Used), largest.Resource.Noun()), hint)
+		return rpcerror.New("", fmt.Sprintf("%s, and %s %s %s", text, subject(largest.Client), amount(largest.Resource, largest.Used), largest.Resource.Noun()), hint)
 	}
 }
 

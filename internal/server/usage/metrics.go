@@ -8,7 +8,7 @@ import (
 
 	"coordd.dev/channel"
 	"coordd.dev/internal/core/quota"
-	"coordd.dev/internal/telemetry"
+	"coordd.dev/internal/platform/telemetry"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/server/rights"
@@ -138,18 +138,18 @@ func resultLimit(usages []capacity.Usage, current int64) int64 {
 
 func (m Monitor) warn(l *quota.Ledger, warned map[limit]time.Time) {
 	maps.DeleteFunc(warned, func(_ limit, at time.Time) bool { return time.Since(at) >= warnInterval })
-	warnOnce := func(key limit, explain func() *operror.Error) {
+	warnOnce := func(key limit, explain func() *rpcerror.Error) {
 		if warned[key].IsZero() {
 			warned[key] = time.Now()
 			m.Logger.Warn("usage has reached 80% of a limit", "client", Name(key.client), "resource", key.resource, "detail", explain().Error())
 		}
 	}
 	for _, u := range High(l, l.Clients()) {
-		warnOnce(limit{u.Client, u.Resource.String()}, func() *operror.Error { return Explain(u, l) })
+		warnOnce(limit{u.Client, u.Resource.String()}, func() *rpcerror.Error { return Explain(u, l) })
 	}
 	for _, u := range m.Capacity.Usages() {
 		if u.IsHigh() {
-			warnOnce(limit{quota.Cluster, u.Resource.QuotaName()}, func() *operror.Error { return ExplainCapacity(m.Capacity, u, quota.Cluster) })
+			warnOnce(limit{quota.Cluster, u.Resource.QuotaName()}, func() *rpcerror.Error { return ExplainCapacity(m.Capacity, u, quota.Cluster) })
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"coordd.dev/internal/core/quota"
-	"coordd.dev/internal/operror"
-	"coordd.dev/internal/shell"
+	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // Name returns a client's human-readable name.
@@ -17,15 +17,15 @@ func Name(c quota.Client) string { return cmp.Or(string(c), "no principal") }
 // Explain describes who uses how much of a limit, and suggests a command to run. For a cluster-wide limit,
 // it also names the client with the highest usage. Pass nil for all if the reader is not allowed to see
 // other clients.
-func Explain(u quota.Usage, all *quota.Ledger) *operror.Error {
+func Explain(u quota.Usage, all *quota.Ledger) *rpcerror.Error {
 	r := u.Resource
 	text := fmt.Sprintf("%s %s of %s %s", subject(u.Client), amount(r, u.Used), amount(r, u.Limit), r.Noun())
 	if u.Client != quota.Cluster {
-		return operror.New("", fmt.Sprintf("%s (quota %s)", text, r), advice(u))
+		return rpcerror.New("", fmt.Sprintf("%s (quota %s)", text, r), advice(u))
 	}
 	text += fmt.Sprintf(" (limit %s, of which 10%% is reserved for clients with low usage)", r)
 	if all == nil {
-		return operror.New("", text, "ask an administrator to run: coordctl usage")
+		return rpcerror.New("", text, "ask an administrator to run: coordctl usage")
 	}
 	largest := quota.Usage{Resource: r}
 	for _, c := range all.Clients() {
@@ -33,7 +33,7 @@ func Explain(u quota.Usage, all *quota.Ledger) *operror.Error {
 			largest = own
 		}
 	}
-	return operror.New("", fmt.Sprintf("%s, and %s %s", text, subject(largest.Client), amount(r, largest.Used)), advice(largest))
+	return rpcerror.New("", fmt.Sprintf("%s, and %s %s", text, subject(largest.Client), amount(r, largest.Used)), advice(largest))
 }
 
 func subject(c quota.Client) string {

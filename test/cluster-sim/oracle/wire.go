@@ -16,7 +16,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/operror"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // What docs/sizing.md charges for serving clients, in bytes.
@@ -143,7 +143,7 @@ func (o *Oracle) WatchesRejected(failed []FailedWatch) bool {
 }
 
 func isRejection(err error) bool {
-	return err != nil && operror.Info(err).GetMetadata()["limit"] == "capacity"
+	return err != nil && rpcerror.Info(err).GetMetadata()["limit"] == "capacity"
 }
 
 func (o *Oracle) checkError(r *request, err error) {

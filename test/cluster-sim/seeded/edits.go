@@ -52,8 +52,8 @@ func PaceEdits() []overlay.Edit {
 		{File: PacePackage + "/seeded.go", New: "package admission; var SeededScale = 1"},
 		{File: file, Old: "streams-streamBurst", New: "streams*int64(SeededScale)-streamBurst"},
 		{File: file, Old: "limiter.Reserve()", New: "limiter.ReserveN(time.Now(), SeededScale)"},
-		{File: "internal/retry/seeded.go", New: "package retry; var SeededScale int64 = 1"},
-		{File: "internal/retry/spread.go", Old: "sessions-smallFleet", New: "sessions*SeededScale-smallFleet"},
+		{File: "internal/rpc/retry/seeded.go", New: "package retry; var SeededScale int64 = 1"},
+		{File: "internal/rpc/retry/spread.go", Old: "sessions-smallFleet", New: "sessions*SeededScale-smallFleet"},
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"net"
 	"runtime"
 
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 	"coordd.dev/internal/server/admission"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/certs"
+	"coordd.dev/internal/rpc/certs"
 )
 
 // issueShortLived deploys an administrator's certificate that expires soon.

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/server/oidc/oidctest"
 	"coordd.dev/test/cluster-sim/contract"
 )

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/retry"
+	"coordd.dev/internal/rpc/retry"
 	"coordd.dev/test/cluster-sim/oracle"
 )
 

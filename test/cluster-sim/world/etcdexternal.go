@@ -14,8 +14,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/raftstore/etcdlog"
 )
 
