@@ -12,7 +12,8 @@ import (
 	"sync"
 )
 
-// This file decides from a type's definition whether JSON preserves its values.
+// This file decides from a type's definition whether JSON preserves its values, so that the verdict does not depend on
+// which values a test happens to use. Only what a jsonVerdict leaves open is checked for each value.
 
 // A jsonPlace is a type, together with the circumstances that affect how encoding/json treats it.
 type jsonPlace struct {

@@ -21,6 +21,9 @@
 // batches, the proposer waits briefly for callers that are likely to submit again immediately
 // (gather.go). Long-running tasks piggyback their commands on other entries (background.go).
 //
+// Entries are not pipelined. At a round-trip time of 1 ms, that only spreads the same commands over smaller
+// batches, and does not improve throughput. Neither does batching entries for the slower follower.
+//
 // # Invariants
 //
 //  1. A Log has at most one entry in flight. Commands from the same [Source] are appended in

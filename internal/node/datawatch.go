@@ -21,7 +21,7 @@ import (
 // this file, a node would keep confirming writes that its next restart loses.
 
 const (
-	dataCheckInterval = time.Second
+	dataCheckInterval = time.Second // the check polls, so it adds nothing to a commit
 
 	// lastTransferTimeout limits the attempt of a leader without data to hand over its leadership.
 	lastTransferTimeout = time.Second

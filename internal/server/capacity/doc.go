@@ -4,13 +4,15 @@
 // Each node converts its memory budget and its engine's free space into a [Limit], and reports its
 // limits to the other nodes. [Enforced] selects the ones that apply. The leader's [Guard] compares them
 // with the size of the state, including the ops that it has admitted but not yet applied, and with the
-// cost of serving its clients.
+// cost of serving its clients. The size is the state machine's running estimate, because a measurement of
+// the heap would lag by a garbage collection, and could not be simulated.
 //
 // # Shares
 //
 // Everything that takes space belongs to a [Class]. Each class has a guaranteed share, and beyond that
 // it borrows from a common pool. A request is rejected only if its own class has used up its share and
-// the pool is empty, so no class can crowd out another. For a limit L with a reserve R:
+// the pool is empty, so no class can crowd out another. Fixed partitions would be simpler, but most
+// clusters use mainly one class. For a limit L with a reserve R:
 //
 //	┌──────────┬──────────────┬─────────────────┬──────────────────────────┬─────────┐
 //	│ payloads │ coordination │ serving         │ pool                     │ reserve │
@@ -32,6 +34,7 @@
 // job's failure as an attempt (rule E11).
 //
 // A failure is never rejected either, but its reason is stored only if [Guard.HasSpareRoom].
+// Stored results bypass the guard, because reads and receives must not be rejected; rule B10 bounds them.
 //
 // # Rejections
 //

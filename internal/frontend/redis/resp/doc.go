@@ -7,5 +7,6 @@
 //     regardless of the lengths declared in the input.
 //   - Text passed to a [Writer] cannot terminate a reply early or inject another reply.
 //
-// The package is pure, and does not interpret commands.
+// The package is pure, and does not interpret commands. It exists because tidwall/redcon lacks RESP3 and
+// size limits, and panics on some invalid lengths.
 package resp

@@ -1,4 +1,8 @@
-"""Ends the process before a lost hold can pass to another client, unless the program releases the hold first."""
+"""Ends the process before a lost hold can pass to another client, unless the program releases the hold first.
+
+Every program must tolerate a crash, but Python has no safe way to stop work. Even an asyncio cancellation skips
+`except Exception: rollback()`.
+"""
 
 import os
 from collections.abc import Callable, Iterator
