@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/rpc/endpoint"
@@ -199,8 +198,8 @@ func outcomeError(o *coordv1.Outcome) error {
 	case coordv1.Code_CODE_TIMED_OUT:
 		return fmt.Errorf("%w: the wait limit has been reached", ErrBusy)
 	case coordv1.Code_CODE_INVALID:
-		if o.GetValue() == core.MaxPermits { // older nodes report unsupported ops with this value
-			return fmt.Errorf("%w: an older node does not support this operation; upgrade all nodes", ErrInvalid)
+		if why := o.GetData(); len(why) > 0 {
+			return fmt.Errorf("%w: %s", ErrInvalid, why)
 		}
 		if o.GetValue() > 0 {
 			return fmt.Errorf("%w: the request exceeds the limit of %d", ErrInvalid, o.GetValue())
@@ -212,7 +211,7 @@ func outcomeError(o *coordv1.Outcome) error {
 		}
 		return &MismatchError{Limit: o.GetValue()}
 	case coordv1.Code_CODE_LIMIT:
-		if why := o.GetData(); len(why) > 0 { // older nodes send none
+		if why := o.GetData(); len(why) > 0 {
 			return fmt.Errorf("%w: %s", ErrLimit, why)
 		}
 		return fmt.Errorf("%w: the limit of %d has been reached; delete unused objects or data, or retry later", ErrLimit, o.GetValue())

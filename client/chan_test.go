@@ -12,6 +12,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // Elements are received in the order in which they were sent. After Close the rest is received.
@@ -140,7 +141,6 @@ func TestChanMisusePanics(t *testing.T) {
 // first to its place, and later behind all others.
 func TestRecvAck(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
-		time.Sleep(10 * time.Second) // until the nodes know that all of them have the present version
 		out := client.NewChan[string](cluster.Dial(), "c", 8)
 		for _, v := range []string{"a", "b", "c"} {
 			out.Send(v)
@@ -328,7 +328,6 @@ func TestChanThroughLeaders(t *testing.T) {
 // handles work.
 func TestChanResize(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
-		time.Sleep(10 * time.Second) // until the nodes know that all of them have the present version
 		old, new := client.NewChan[int](cluster.Dial(), "c", 1), client.NewChan[int](cluster.Dial(), "c", 3)
 		old.Send(1)
 		err := new.SendContext(t.Context(), 2)
@@ -374,5 +373,19 @@ func TestChanResizeRefused(t *testing.T) {
 		cluster.AwaitWaiters(client.KindChan, "c", 1)
 		wantErr(t, ch.Resize(t.Context(), 1), client.ErrMismatch)
 		ch.Recv()
+	})
+}
+
+func TestLargeCapacity(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		const capacity = 65_537
+		c, ctx := cluster.Dial(), t.Context()
+		ch := client.NewChan[int](c, "c", capacity)
+		testenv.Must(t, ch.SetRetryPolicy(ctx, client.RetryPolicy{Backoff: time.Second}))
+		testenv.Must(t, ch.SendContext(ctx, 1))
+		must(ch.SendAll(ctx, slices.Values([]int{2})))(t)
+		must(ch.RecvAck(ctx))(t)
+		testenv.Must(t, client.NewChan[int](c, "c", 1).Resize(ctx, capacity))
+		testenv.Must(t, ch.CloseContext(ctx))
 	})
 }

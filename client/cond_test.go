@@ -373,20 +373,6 @@ func TestCondWaitDoesNotChainContexts(t *testing.T) {
 	})
 }
 
-func TestCondRefusesLockDelayInOldCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, c := dialManualNode(t)
-		mu := c.Mutex("m", client.WithLockDelay(time.Minute))
-		result := begin(func() error {
-			return errOf(c.Cond("c", mu).WaitContext(t.Context(), must(mu.LockContext(t.Context()))(t)))
-		})
-		n.answer(t, <-n.ops, coordv1.Code_CODE_GRANTED)
-		<-n.ops                                         // the wait
-		n.answer(t, <-n.ops, coordv1.Code_CODE_INVALID) // the version
-		wantErr(t, <-result, errors.ErrUnsupported)
-	})
-}
-
 // A cancellation can cross the grant of the lock. The cluster has then used up the signal, so the client repeats it.
 func TestCondSignalSurvivesCancelCrossingGrant(t *testing.T) {
 	for _, signalled := range []bool{true, false} {

@@ -24,9 +24,6 @@ const maxPatience = 1500 * time.Millisecond
 // fleetSize estimates the number of distinct clients. It uses the session count or the call count, whichever is
 // smaller, because one client can have many sessions or many calls, but rarely both.
 func fleetSize(st *coordv1.StatusResponse) int64 {
-	if st.OpenCalls == nil {
-		return st.GetCounts().GetSessions()
-	}
 	return min(st.GetCounts().GetSessions(), st.GetOpenCalls())
 }
 

@@ -1,15 +1,11 @@
 package client_test
 
 import (
-	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/testenv"
 )
 
@@ -30,22 +26,5 @@ func TestIdleObjectsVanish(t *testing.T) {
 		wantErr(t, errOf(client.Select(ctx, c.Semaphore("kept", 1).OnAcquire(1), selected)), client.ErrInvalid)
 		wantErr(t, c.Semaphore("s", 1, client.WithIdleTimeout(-1)).Acquire(ctx, 1), client.ErrInvalid)
 		wantErr(t, client.NewMap[int, int](c, "m", client.WithIdleTimeout(-1)).StoreContext(ctx, 1, 1), client.ErrInvalid)
-	})
-}
-
-func TestOldClusterGetsNoIdleTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, c := dialManualNode(t)
-		ctx, idle := t.Context(), client.WithIdleTimeout(time.Hour)
-		for _, call := range []func() error{
-			func() error { return c.Semaphore("s", 1, idle, client.WithGroup("g")).Acquire(ctx, 1) },
-			func() error { return errOf(client.Select(ctx, c.Semaphore("s", 1, idle).OnAcquire(1))) },
-			func() error { return client.NewMap[int, int](c, "m", idle).StoreContext(ctx, 1, 1) },
-		} {
-			result, op := begin(call), <-n.ops
-			n.answer(t, op, coordv1.Code_CODE_INVALID)
-			wantEqual(t, "version", op.GetRequireVersion().GetVersion(), core.VersionOfQuotas)
-			wantErr(t, <-result, errors.ErrUnsupported)
-		}
 	})
 }

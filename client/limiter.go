@@ -150,7 +150,6 @@ func (l *Limiter) OnWait(n int) *DoneCase {
 	r := newAcquireRequest(l.ref(), []*coordv1.Arm{
 		{Kind: coordv1.Kind_KIND_LIMITER, Name: l.name, Count: int64(n), Bucket: l.bucket},
 	}, l.cfg)
-	r.minVersion = core.VersionOfLimiters
 	if err := l.validateTake(n); err != nil {
 		r.invalid = err
 	}
@@ -245,9 +244,6 @@ func (l *Limiter) ref() Ref { return Ref{Kind: KindLimiter, Name: l.name} }
 func (l *Limiter) change(ctx context.Context, op string, body *coordv1.LimiterOp) (*coordv1.Outcome, error) {
 	if err := l.validate(); err != nil {
 		return nil, opError(op, err)
-	}
-	if err := l.session.requireVersion(ctx, op, core.VersionOfLimiters, waitTimers{}); err != nil {
-		return nil, err
 	}
 	body.Name, body.Bucket = l.name, l.bucket
 	e, err := l.session.invokeForEvent(ctx, op, clientsession.ClassChange, &coordv1.Op{Op: &coordv1.Op_LimiterOp{LimiterOp: body}})

@@ -35,7 +35,7 @@ func (l *loop) retry(ctx context.Context, b *backOff, err error) error {
 		return contextEnded(ctx, l.op, nil)
 	case endedByClose(err): // the next attempt returns ErrClientClosed
 	case errors.Is(err, ErrLimit): // pause logs it, once for the whole connection
-	case errors.Is(retry.Classify(err), ErrUnavailable) && !errors.Is(err, errStillForming): // routine during a leader change; see outageLog
+	case errors.Is(retry.Classify(err), ErrUnavailable): // routine during a leader change; see outageLog
 	case l.ShouldLog():
 		l.conn.network.logger.Warn("retrying after an error", "call", l.op, "err", err)
 	}

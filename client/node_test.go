@@ -1,7 +1,9 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
+	"io"
 	"net"
 	"slices"
 	"sync/atomic"
@@ -12,9 +14,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/rpc/multistream"
+	"coordd.dev/internal/testenv"
 )
 
 // A scripted node leads a cluster of its own. Tests program what it does on a stream.
@@ -25,6 +31,8 @@ type scripted struct {
 	attach func() error                                                              // runs before that; may be nil
 	status func()                                                                    // runs for each Status call; may be nil
 	opened atomic.Uint64                                                             // number of sessions
+
+	version atomic.Uint64 // of the state machine; 0 means core.OldestServed
 }
 
 // Renew answers that all sessions have ended.
@@ -73,7 +81,7 @@ func (n *scripted) Attach(s coordv1.SessionService_AttachServer) error {
 			return err
 		}
 	}
-	attached := &coordv1.Attached{SessionId: req.GetAttach().GetSessionId()}
+	attached := &coordv1.Attached{SessionId: req.GetAttach().GetSessionId(), Version: cmp.Or(n.version.Load(), core.OldestServed)}
 	if attached.SessionId == 0 {
 		attached.SessionId = n.opened.Add(1)
 	}
@@ -81,6 +89,97 @@ func (n *scripted) Attach(s coordv1.SessionService_AttachServer) error {
 		return err
 	}
 	return n.stream(req.GetAttach(), s)
+}
+
+// AttachMany serves each substream with Attach.
+func (n *scripted) AttachMany(s coordv1.SessionService_AttachManyServer) error {
+	link := multistream.New()
+	defer link.Close(nil)
+	go link.Write(func(parts []*coordv1.StreamPart) error { return s.Send(&coordv1.AttachManyResponse{Parts: parts}) }) //nolint:errcheck // Recv fails too
+	for {
+		req, err := s.Recv()
+		if err != nil {
+			return err
+		}
+		link.Deliver(req.GetParts(), func(part *multistream.Stream) {
+			ctx, cancel := context.WithCancel(s.Context())
+			sub := &substream{ctx: ctx, part: part, requests: make(chan *coordv1.AttachRequest, 1000)}
+			go sub.read(cancel)
+			go func() { part.Close(n.Attach(sub)) }()
+		})
+	}
+}
+
+// A substream makes a stream of AttachMany look like one of Attach. It answers renewals itself, as Renew does.
+type substream struct {
+	grpc.ServerStream
+	ctx      context.Context //nolint:containedctx // as in gRPC's streams
+	part     *multistream.Stream
+	requests chan *coordv1.AttachRequest
+}
+
+func (s *substream) read(cancel func()) {
+	defer cancel()
+	defer close(s.requests)
+	for {
+		req := new(coordv1.AttachRequest)
+		switch message, err := s.part.Recv(s.ctx); {
+		case err != nil, proto.Unmarshal(message, req) != nil:
+			return
+		case req.GetRenew() != nil:
+			_ = s.Send(&coordv1.AttachResponse{Frame: &coordv1.AttachResponse_Renewal{Renewal: coordv1.Renewal_RENEWAL_OVER}}) // Recv fails too
+		default:
+			s.requests <- req
+		}
+	}
+}
+
+func (s *substream) Context() context.Context { return s.ctx }
+
+func (s *substream) Recv() (*coordv1.AttachRequest, error) {
+	if req, ok := <-s.requests; ok {
+		return req, nil
+	}
+	return nil, io.EOF
+}
+
+func (s *substream) Send(response *coordv1.AttachResponse) error {
+	message, err := proto.Marshal(response)
+	if err != nil {
+		return err
+	}
+	return s.part.Send(s.ctx, message)
+}
+
+// A manualNode passes the ops that it receives to the test, which answers them.
+type manualNode struct {
+	ops    chan *coordv1.Op
+	stream coordv1.SessionService_AttachServer
+}
+
+func dialManualNode(t *testing.T, opts ...client.Option) (*manualNode, *client.Client) {
+	n := &manualNode{ops: make(chan *coordv1.Op, 100)}
+	node := &scripted{stream: func(_ *coordv1.Attach, s coordv1.SessionService_AttachServer) error {
+		n.stream = s
+		for {
+			req, err := s.Recv()
+			if err != nil {
+				return err
+			}
+			for _, op := range req.GetOps().GetOps() {
+				n.ops <- op
+			}
+		}
+	}}
+	return n, node.dial(t, opts...)
+}
+
+// answer returns when the client has handled the answer.
+func (n *manualNode) answer(t *testing.T, op *coordv1.Op, code coordv1.Code, slots ...*coordv1.SlotRange) {
+	t.Helper()
+	outcomes := &coordv1.Outcomes{Outcomes: []*coordv1.Outcome{{Seq: op.GetSeq(), Code: code, Slots: slots}}}
+	testenv.Must(t, n.stream.Send(&coordv1.AttachResponse{Frame: &coordv1.AttachResponse_Outcomes{Outcomes: outcomes}}))
+	synctest.Wait()
 }
 
 // Behind a proxy, Status includes the time that the proxy needs to connect to the node.

@@ -65,28 +65,16 @@ func (p *pool) isOwn(t *target) bool {
 		(t.endpoint || p.route != nil || slices.ContainsFunc(p.targets, vouches))
 }
 
-// foreignNodes returns the endpoints that belong to other clusters, and the members that might have
-// been restored from a backup.
+// foreignNodes returns the endpoints that belong to other clusters, and the members that have been restored from a
+// backup.
 func (p *pool) foreignNodes() (nodes []endpoint.NodeStatus) {
 	for _, t := range p.targets {
 		node := endpoint.NodeStatus{Endpoint: t.addr, Status: t.link.status}
-		if p.responds(t) && !p.own.Matches(endpoint.ClusterOf(node.Status)) && (t.endpoint || p.mayReplaceOwn(node)) {
+		if p.responds(t) && !p.own.Matches(endpoint.ClusterOf(node.Status)) && (t.endpoint || endpoint.RestoredFrom(node.Status, p.own.Cluster)) {
 			nodes = append(nodes, node)
 		}
 	}
 	return nodes
-}
-
-// mayReplaceOwn reports whether the node's cluster might have been restored from a backup of the
-// client's cluster.
-//
-// A restored node normally reports which cluster its backup came from. Nodes that run an old release
-// report neither that cluster nor a process ID. The client assumes that such a node was restored if it
-// has the same address as a member of the original cluster. Matching a configured endpoint is not
-// enough, because the user might have listed an unrelated cluster by mistake.
-func (p *pool) mayReplaceOwn(node endpoint.NodeStatus) bool {
-	return endpoint.RestoredFrom(node.Status, p.own.Cluster) ||
-		node.Status.GetProcessId() == "" && slices.Contains(p.members, node.Endpoint)
 }
 
 // followRestore is called when only other clusters respond. It reports whether one of them was restored from a
@@ -97,7 +85,7 @@ func (p *pool) followRestore() (restored bool, err error) {
 	var next endpoint.Cluster
 	switch nodes := p.foreignNodes(); {
 	case !p.own.pinned:
-		next, err = endpoint.Successor(p.own.Cluster, slices.DeleteFunc(nodes, func(n endpoint.NodeStatus) bool { return !p.mayReplaceOwn(n) }))
+		next, err = endpoint.Successor(p.own.Cluster, nodes)
 	case len(nodes) >= len(p.endpoints): // otherwise an unresponsive endpoint may still belong to the client's cluster
 		err = endpoint.MismatchError(p.own.Cluster, nodes)
 	}

@@ -63,6 +63,7 @@ func (f *fleet) start(t *testing.T, addr string, says *coordv1.StatusResponse) *
 		return nil
 	}
 	note := func(ctx context.Context, method string) {
+		method = strings.TrimSuffix(method, "Many") // AttachMany counts as Attach
 		n.named.Store(method, strings.Join(metadata.ValueFromIncomingContext(ctx, "coord-cluster"), ","))
 	}
 	n.srv = grpc.NewServer(
@@ -299,34 +300,7 @@ func TestStrayEndpointIsIgnored(t *testing.T) {
 	})
 }
 
-// Nodes of the first release do not say from which cluster theirs was restored. The client follows
-// them only at the address of a node of its own cluster: another endpoint may always have belonged
-// to an unrelated cluster.
-func TestClusterOfTheFirstReleaseIsFollowedAtAKnownAddress(t *testing.T) {
-	first := func(cluster string) *coordv1.StatusResponse {
-		return with(leads(cluster), func(s *coordv1.StatusResponse) {
-			s.ProcessId, s.Members = "", []*coordv1.Member{{ClientAddress: one}}
-		})
-	}
-	for addr, want := range map[string]bool{one: true, two: false} {
-		synctest.Test(t, func(t *testing.T) {
-			f := &fleet{}
-			f.start(t, one, first("a"))
-			if _, err := f.dial(t, one+","+two); err != nil {
-				t.Fatal(err)
-			}
-			f.stop(one)
-			other := f.start(t, addr, first("b"))
-			time.Sleep(10 * time.Second)
-			if _, attached := other.named.Load(coordv1.SessionService_Attach_FullMethodName); attached != want {
-				t.Errorf("%s: whether the client has followed is %v", addr, attached)
-			}
-		})
-	}
-}
-
-// A node that has not applied the log yet does not know its cluster. A node of an older release
-// does not know the id of its etcd cluster. The client remembers what other nodes have said.
+// A node that has not applied the log yet does not know its cluster. The client remembers what other nodes have said.
 func TestClientRemembersMoreThanANodeSays(t *testing.T) {
 	behind := &coordv1.StatusResponse{NodeId: "n2", ProcessId: "p2", LeaderAddress: "127.0.0.8:1"}
 	for name, tc := range map[string]struct {

@@ -7,7 +7,9 @@ import (
 	"sync"
 	"time"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/rpc/retry"
 )
 
@@ -98,10 +100,11 @@ func (ch *Chan[T]) recvFresh(ctx context.Context, r *acquireRequest, d time.Dura
 	elapsed := time.NewTimer(d)
 	defer elapsed.Stop()
 	r.wait.Arms[0].FreshOnly, r.wait.WaitLimit = true, optionalDuration(d)
-	r.minVersion = max(r.minVersion, core.VersionOfJobs)
-	c := &DeliveryCase[T]{channel: &ch.untypedChan, request: r}
-	if chosen, err := selectCase(ctx, selectOptions{try: d <= 0}, c); chosen != nil {
-		return c.result(err)
+	if ch.session.isUpgraded(ctx) {
+		c := &DeliveryCase[T]{channel: &ch.untypedChan, request: r}
+		if chosen, err := selectCase(ctx, selectOptions{try: d <= 0}, c); chosen != nil {
+			return c.result(err)
+		}
 	}
 	select {
 	case <-elapsed.C:
@@ -111,4 +114,15 @@ func (ch *Chan[T]) recvFresh(ctx context.Context, r *acquireRequest, d time.Dura
 	case <-ch.session.refusal(ctx):
 		return nil, opError(ch.ref, ErrClientClosed)
 	}
+}
+
+// isUpgraded reports whether the cluster uses core.LatestVersion. Until then, its leader might ignore Arm.FreshOnly.
+// Only a positive answer is cached, because the upgrade can finish at any time.
+func (s *session) isUpgraded(ctx context.Context) bool {
+	if !s.upgraded.Load() {
+		op := &coordv1.Op{Op: &coordv1.Op_RequireVersion{RequireVersion: &coordv1.RequireVersion{Version: core.LatestVersion}}}
+		_, err := s.invoke(ctx, "check the version", clientsession.ClassRead, op)
+		s.upgraded.Store(err == nil)
+	}
+	return s.upgraded.Load()
 }

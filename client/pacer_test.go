@@ -94,8 +94,8 @@ func TestUndecodableJobDoesNotSpin(t *testing.T) {
 	})
 }
 
-// On an old cluster, a failing worker sleeps before it probes. It notices the upgrade by itself.
-func TestFailingWorkerInOldCluster(t *testing.T) {
+// Until an upgrade is finished, a failing worker sleeps before it probes. It notices the upgrade by itself.
+func TestFailingWorkerDuringAnUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log logBook
 		n, c := dialManualNode(t, log.option())
@@ -104,7 +104,6 @@ func TestFailingWorkerInOldCluster(t *testing.T) {
 			return jobs.Work(within(t, time.Minute), 1, func(context.Context, *client.Delivery[string]) error { return errJobFailed })
 		})
 		n.answer(t, <-n.ops, coordv1.Code_CODE_GRANTED)
-		n.answer(t, <-n.ops, coordv1.Code_CODE_DONE) // the version for Fail
 		for _, interval := range []time.Duration{100 * time.Millisecond, 200 * time.Millisecond} {
 			n.answer(t, <-n.ops, coordv1.Code_CODE_DONE) // Fail
 			question, began := <-n.ops, time.Now()
@@ -125,7 +124,7 @@ func TestFailingWorkerInOldCluster(t *testing.T) {
 		}
 		n.answer(t, fresh, coordv1.Code_CODE_CLOSED)
 		testenv.Must(t, <-result)
-		wantEqual(t, "warnings about the version", len(log.find("too old")), 0)
+		wantEqual(t, "warnings about the version", len(log.find("version")), 0)
 	})
 }
 

@@ -48,7 +48,7 @@ func (c *Client) Ping(ctx context.Context) error {
 		return contextEnded(ctx, op, ErrUnavailable)
 	case err != nil:
 		return opError(op, err)
-	case errors.Is(outage, ErrLimit), errors.Is(outage, ErrRestoring):
+	case errors.Is(outage, ErrLimit), errors.Is(outage, ErrRestoring), errors.Is(outage, errTooOld):
 		return opError(op, outage)
 	}
 	return nil

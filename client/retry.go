@@ -53,12 +53,6 @@ func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
 	if err := errors.Join(ch.validate(), p.validate(&ch.untypedChan)); err != nil {
 		return opError(op, err)
 	}
-	if err := ch.session.requireVersion(ctx, op, core.VersionOfRetries, waitTimers{}); err != nil {
-		return err
-	}
-	if err := ch.session.requireCapacity(ctx, op, ch.capacity); err != nil {
-		return err
-	}
 	_, err := ch.session.invoke(ctx, op, clientsession.ClassChange, &coordv1.Op{Op: &coordv1.Op_SetRetryPolicy{
 		SetRetryPolicy: &coordv1.SetRetryPolicy{
 			Name: ch.ref.Name, Capacity: int64(ch.capacity), Codec: ch.codec.Name(),
@@ -148,9 +142,6 @@ func (ch *Chan[T]) Redrive(ctx context.Context, limit int) (moved int, err error
 // findDeadLetters returns the name of ch's dead-letter channel, and an upper bound on the number of ch's dead
 // letters. The actual number can be lower, because other channels might share the dead-letter channel.
 func (ch *untypedChan) findDeadLetters(ctx context.Context, op string) (name string, most int, err error) {
-	if err := ch.session.requireVersion(ctx, op, core.VersionOfRetries, waitTimers{}); err != nil {
-		return "", 0, err
-	}
 	d, err := ch.session.describe(ctx, op, KindChan, ch.ref.Name)
 	switch name = d.GetRetryPolicy().GetDeadLetter(); {
 	case err != nil:

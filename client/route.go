@@ -31,8 +31,7 @@ type route struct {
 	unused context.Context //nolint:containedctx // like ctx, but also cancelled by the first stream or call other than a renewal
 	use    context.CancelFunc
 
-	shared    *multiplexer // multiplexes session streams; may be nil; guarded by conn.mu
-	notShared bool         // the node does not support AttachMany; guarded by conn.mu
+	shared *multiplexer // multiplexes session streams; may be nil; guarded by conn.mu
 }
 
 func (r *route) isOpen() bool        { return r != nil && r.ctx.Err() == nil }

@@ -44,8 +44,6 @@ func (e *SendError) Unwrap() error { return e.Err }
 // been sent. A value never waits for the iterator to produce the next one. However, SendAll cannot
 // return while the iterator is blocked, so an iterator that can block should watch ctx. If the iterator
 // ends after ctx is done, the input might be incomplete, so SendAll returns the context's error.
-//
-// If the cluster has a node that is too old for batches, SendAll sends one value at a time.
 func (ch *Chan[T]) SendAll(ctx context.Context, values iter.Seq[T]) (int, error) {
 	if ch.session == nil {
 		panicZero("Chan", "NewChan")
@@ -100,10 +98,9 @@ type bulkSender struct {
 	queue         *sendQueue
 	sent, unknown int // see SendError
 
-	batchSize    int // maximum number of elements in the next batch
-	singles      int // ordinary sends to make before the next batch
-	backoff      int // the value that singles was last reset to
-	askedVersion bool
+	batchSize int // maximum number of elements in the next batch
+	singles   int // ordinary sends to make before the next batch
+	backoff   int // the value that singles was last reset to
 }
 
 // run sends elements until the queue is closed and empty, or a send fails.
@@ -116,7 +113,7 @@ func (b *bulkSender) run(ctx context.Context) error {
 		}
 		var n int
 		var err error
-		if len(elements) > 1 && b.singles == 0 && b.canBatch(ctx) {
+		if len(elements) > 1 && b.singles == 0 {
 			n, err = b.sendBatch(ctx, elements)
 			b.adapt(n, len(elements))
 		} else {
@@ -152,16 +149,6 @@ func (b *bulkSender) arm(element []byte) *arm {
 	cfg := b.channel.cfg
 	cfg.priority = 0 // as in SendContext
 	return b.channel.sendArm(element, 0, cfg)
-}
-
-// canBatch reports whether the cluster supports batches. It asks the cluster at most once.
-func (b *bulkSender) canBatch(ctx context.Context) bool {
-	s := b.channel.session
-	if b.askedVersion {
-		return s.version.Load() >= core.VersionOfSendAll
-	}
-	b.askedVersion = true
-	return s.requireVersion(ctx, b.channel.ref.String(), core.VersionOfSendAll, waitTimers{}) == nil
 }
 
 // sendBatch returns how many of the elements the cluster has sent. A rejected batch is not an error,

@@ -3,7 +3,6 @@ package client_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"math"
 	"slices"
@@ -139,9 +138,8 @@ func TestSendAllStopsIfTheIteratorPanics(t *testing.T) {
 	})
 }
 
-// beginManualSendAll starts to send five values. It confirms the first one, which is sent alone, and
-// responds to the version check with the given code.
-func beginManualSendAll(t *testing.T, version coordv1.Code) (*manualNode, <-chan error) {
+// beginManualSendAll starts to send five values. It confirms the first one, which is sent alone.
+func beginManualSendAll(t *testing.T) (*manualNode, <-chan error) {
 	n, c := dialManualNode(t)
 	result := beginSendAll(within(t, time.Second), client.NewChan[int](c, "c", 9), func(yield func(int) bool) {
 		for i := 0; i < 5 && yield(i); i++ {
@@ -150,34 +148,16 @@ func beginManualSendAll(t *testing.T, version coordv1.Code) (*manualNode, <-chan
 	})
 	time.Sleep(10 * time.Millisecond)
 	n.answer(t, <-n.ops, coordv1.Code_CODE_DONE)
-	op := <-n.ops
-	wantEqual(t, "required version", op.GetRequireVersion().GetVersion(), 10)
-	n.answer(t, op, version)
 	return n, result
-}
-
-func TestSendAllInOldCluster(t *testing.T) {
-	for _, code := range []coordv1.Code{coordv1.Code_CODE_INVALID, coordv1.Code_CODE_FORBIDDEN} {
-		synctest.Test(t, func(t *testing.T) {
-			n, result := beginManualSendAll(t, code)
-			for i := 1; i < 5; i++ {
-				op := <-n.ops
-				wantEqual(t, "element", string(op.GetWait().GetArms()[0].GetElement()), fmt.Sprint(i))
-				wantEqual(t, "other ops in flight", len(n.ops), 0)
-				n.answer(t, op, coordv1.Code_CODE_DONE)
-			}
-			testenv.Must(t, <-result)
-		})
-	}
 }
 
 func TestSendAllCancelledWithBatchInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, result := beginManualSendAll(t, coordv1.Code_CODE_DONE)
+		_, result := beginManualSendAll(t)
 		wantSendError(t, <-result, 1, 4, context.DeadlineExceeded)
 	})
 	synctest.Test(t, func(t *testing.T) {
-		n, result := beginManualSendAll(t, coordv1.Code_CODE_DONE)
+		n, result := beginManualSendAll(t)
 		time.Sleep(2 * time.Second)
 		late := &coordv1.Outcomes{Outcomes: []*coordv1.Outcome{{Seq: (<-n.ops).GetSeq(), Code: coordv1.Code_CODE_DONE, Value: 2}}}
 		testenv.Must(t, n.stream.Send(&coordv1.AttachResponse{Frame: &coordv1.AttachResponse_Outcomes{Outcomes: late}}))

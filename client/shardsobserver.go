@@ -64,7 +64,7 @@ func (o *shardObserver) update(ctx context.Context, r *coordv1.WatchResponse) er
 	}
 	for _, c := range r.GetChanges() {
 		set, shard, _ := core.ParseShardName(c.GetName())
-		if set != o.set.name { // an older node ignores the prefix
+		if set != o.set.name { // a longer name with the same prefix
 			continue
 		}
 		check = check || c.GetNote() != core.ShardNote(o.set.n)

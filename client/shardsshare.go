@@ -24,10 +24,6 @@ import (
 //
 // A probation period for newcomers would be simpler, but it would delay every deployment and would not
 // catch a replica that crashes just after the period.
-//
-// Clients of release 0.3.0 divide by the length of the list, and answer a roll call only with their
-// next regular renewal. A share computed here is never smaller than theirs would be, except briefly
-// after a rejoin, so every shard in a mixed set still gets an owner.
 
 const (
 	// Every worker rereads the worker list after a membership change. To limit the load when changes

@@ -8,7 +8,6 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/testenv"
 )
 
@@ -61,20 +60,6 @@ func TestJoinsAreQuickWithALongTTL(t *testing.T) {
 			f.wantEven(workers)
 			wantEqual(t, "moves", f.moves(), 12/workers)
 		}
-	})
-}
-
-// A worker of release 0.3.0 holds a permit, but ignores roll calls.
-func TestWorkersLeaveAShareToAnOlderRelease(t *testing.T) {
-	withShards(t, 1, 12, func(t *testing.T, f *shardFixture) {
-		f.join("a")
-		old := must(f.cluster.Dial().Semaphore("mail", 12, client.WithGroup(core.ShardsGroup)).AcquireHold(t.Context(), 1))(t)
-		time.Sleep(time.Second)
-		f.wantShares("a:6")
-		f.join("b")
-		time.Sleep(5 * time.Second)
-		f.wantShares("a:4 b:4")
-		testenv.Must(t, old.Unlock(t.Context()))
 	})
 }
 

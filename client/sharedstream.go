@@ -7,7 +7,6 @@ import (
 	"runtime"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -15,11 +14,8 @@ import (
 )
 
 // Sessions on a connection are multiplexed over one gRPC stream. This allows their messages to be
-// batched, and one large message costs much less than many small ones. If the node is too old to
-// multiplex, or is forwarding calls to the leader, each session uses its own stream instead.
-
-// errNotShared means that the server is too old to multiplex streams.
-var errNotShared = errors.New("the node does not support AttachMany")
+// batched, and one large message costs much less than many small ones. If the node is forwarding
+// calls to the leader, each session uses its own stream instead.
 
 // An opStream carries the ops and outcomes of a session.
 type opStream interface {
@@ -56,17 +52,16 @@ func (m *multiplexer) retire() {
 
 // openStream opens a stream for one session. The cancel function must cancel ctx, which closes the stream.
 func (c *conn) openStream(ctx context.Context, cancel func(error), r *route) (opStream, error) {
+	if !r.leads {
+		stream, err := coordv1.NewSessionServiceClient(r.link.cc).Attach(ctx)
+		return ownStream{stream, &streamMonitor{conn: c, route: r, abort: func() { cancel(errSilentStream) }}}, err
+	}
 	c.mu.Lock()
-	shares := r.leads && !r.notShared
-	if shares && r.shared == nil {
+	if r.shared == nil {
 		r.shared = c.startShared(r)
 	}
 	shared := r.shared
 	c.mu.Unlock()
-	if !shares {
-		stream, err := coordv1.NewSessionServiceClient(r.link.cc).Attach(ctx)
-		return ownStream{stream, &streamMonitor{conn: c, route: r, abort: func() { cancel(errSilentStream) }}}, err
-	}
 	stream, err := shared.Open()
 	if errors.Is(err, multistream.ErrClosed) { // it has just been retired
 		return nil, errSilentStream
@@ -111,10 +106,6 @@ func (c *conn) runShared(ctx context.Context, cancel func(), r *route, shared *m
 		}
 	}
 	c.mu.Lock()
-	if status.Code(err) == codes.Unimplemented {
-		r.notShared = true
-		err = errNotShared
-	}
 	if r.shared == shared {
 		r.shared = nil // the next session opens another one, unless the route has ended
 	}

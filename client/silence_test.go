@@ -14,9 +14,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -30,7 +28,7 @@ import (
 type grpcProxy struct {
 	node *grpc.ClientConn
 
-	unshared     bool                          // each session needs its own stream
+	unshared     bool                          // the node is a follower, so each session needs its own stream
 	delay        func(bytes int) time.Duration // for each request; may be nil
 	streams      atomic.Int64                  // session streams and watches opened so far
 	dropUntil    atomic.Int64                  // streams up to this number are silently dropped
@@ -46,7 +44,13 @@ func (p *grpcProxy) drop(later int64) {
 
 func (p *grpcProxy) dial(t *testing.T, cluster *coordtest.Cluster, opts ...client.Option) *client.Client {
 	dial, port := cluster.Dial().Dialer()
-	p.node = must(grpc.NewClient("passthrough:///"+net.JoinHostPort(cluster.Leader().Name(), port),
+	node := cluster.Leader()
+	if p.unshared {
+		if node = cluster.Node(0); node.Name() == cluster.Leader().Name() {
+			node = cluster.Node(1)
+		}
+	}
+	p.node = must(grpc.NewClient("passthrough:///"+net.JoinHostPort(node.Name(), port),
 		grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
 	lis, srv := bufconn.Listen(4<<10), grpc.NewServer(grpc.UnknownServiceHandler(p.forward), grpc.InitialWindowSize(1<<20), grpc.MaxConcurrentStreams(128))
 	var served sync.WaitGroup
@@ -64,9 +68,6 @@ func (p *grpcProxy) forward(_ any, down grpc.ServerStream) error {
 	ctx := down.Context()
 	method, _ := grpc.Method(ctx)
 	name, number := path.Base(method), int64(0)
-	if name == "AttachMany" && p.unshared {
-		return status.Error(codes.Unimplemented, name)
-	}
 	if strings.HasPrefix(name, "Attach") || name == "Watch" {
 		number = p.streams.Add(1)
 	}
@@ -135,7 +136,7 @@ func TestDroppedStreamIsReopened(t *testing.T) {
 	for _, unshared := range []bool{false, true} {
 		for _, ttl := range []time.Duration{10 * time.Second, time.Hour} {
 			for later := range int64(2) {
-				inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+				inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
 					p := &grpcProxy{unshared: unshared}
 					c := p.dial(t, cluster, client.WithTTL(ttl))
 					kept, released := must(c.Mutex("kept").LockContext(t.Context()))(t), must(c.Mutex("m").LockContext(t.Context()))(t)
@@ -151,7 +152,7 @@ func TestDroppedStreamIsReopened(t *testing.T) {
 func TestWaiterOnDroppedStreamKeepsItsPlace(t *testing.T) {
 	for _, unshared := range []bool{false, true} {
 		for _, batched := range []bool{false, true} {
-			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+			inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
 				p := &grpcProxy{unshared: unshared}
 				c := p.dial(t, cluster)
 				if batched {

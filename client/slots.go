@@ -18,9 +18,7 @@ import (
 // Each acquisition receives the lowest free numbers between 0 and limit-1. The numbers do not change
 // if [Semaphore.Resize] lowers the limit, and they can still be read after h is lost or released.
 //
-// Slots returns nil if h is not a semaphore hold or has more than 4,096 permits. It also returns nil
-// if any node runs a release without slot support. The cluster assigns the slots once all nodes have
-// been upgraded.
+// Slots returns nil if h is not a semaphore hold or has more than 4,096 permits.
 func (h *Hold) Slots() []int { return h.hold.currentSlots() }
 
 func (h *hold) currentSlots() []int {
@@ -56,10 +54,6 @@ func (h *hold) releaseSlots(ctx context.Context, op string, slots []int) error {
 		return opError(op, err)
 	case len(slots) == 0:
 		return nil
-	case h.currentSlots() == nil: // if h has slots, the cluster is known to support them
-		if err := h.session.requireVersion(ctx, op, core.VersionOfSlots, waitTimers{}); err != nil {
-			return err
-		}
 	}
 	c, all, err := h.startReleaseSlots(slots)
 	switch {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/testenv"
@@ -61,5 +63,27 @@ func TestReleaseSlotsWithoutAnswer(t *testing.T) {
 		wantEqual(t, "slots of the next hold", must(other.AcquireHold(t.Context(), 1))(t).Slots(), []int{1})
 		loseSession(cluster, c)
 		wantErr(t, h.ReleaseSlots(t.Context(), 0), client.ErrLost)
+	})
+}
+
+// A refused release keeps the slots. A repeated grant does not bring released ones back.
+func TestSlotsDuringARelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, c := dialManualNode(t)
+		held := begin(func() *client.Hold { return must(c.Semaphore("s", 9).AcquireHold(t.Context(), 3))(t) })
+		wait, slots := <-n.ops, &coordv1.SlotRange{First: 4, Count: 3}
+		n.answer(t, wait, coordv1.Code_CODE_GRANTED, slots)
+		h := <-held
+		release := func() error { return h.ReleaseSlots(t.Context(), 5) }
+		result := begin(release)
+		n.answer(t, <-n.ops, coordv1.Code_CODE_FULL)
+		wantErr(t, <-result, client.ErrLimit)
+		wantEqual(t, "slots after a refused release", h.Slots(), []int{4, 5, 6})
+
+		result = begin(release)
+		n.answer(t, wait, coordv1.Code_CODE_GRANTED, slots)
+		wantEqual(t, "slots during the release", h.Slots(), []int{4, 6})
+		n.answer(t, <-n.ops, coordv1.Code_CODE_DONE)
+		testenv.Must(t, <-result)
 	})
 }

@@ -19,7 +19,7 @@ func TestHoldEndsWhateverTheContext(t *testing.T) {
 		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 			c, ctx := cluster.Dial(), t.Context()
 			queueOf(t, cluster.Dial(), 3, 1)
-			jobs := client.NewChan[int](c, "jobs", 100) // this client has not asked for the version of the cluster yet
+			jobs := client.NewChan[int](c, "jobs", 100)
 			first, second, third := must(jobs.RecvAck(ctx))(t), must(jobs.RecvAck(ctx))(t), must(jobs.RecvAck(ctx))(t)
 			testenv.Must(t, errOf(first.Fail(contextOf(first), errors.New("failed"))))
 			testenv.Must(t, second.Reject(contextOf(second), errors.New("rejected")))

@@ -73,7 +73,7 @@ func (c *conn) renewOnStream(ctx context.Context, r *route, d dueLease) bool {
 }
 
 // expectResponse checks the session's stream unless it receives something soon; see silence.go. Sessions that share a
-// stream share the check. Streams to older nodes are not checked, because they do not accept a RenewFrame.
+// stream share the check.
 func (s *session) expectResponse() {
 	n := s.renewer.Load()
 	if n == nil {

@@ -1,18 +1,13 @@
 package client
 
-import (
-	"fmt"
-
-	"coordd.dev/internal/core"
-)
+import "fmt"
 
 // WithWanted enables [Hold.Wanted] for a [Mutex], or for the write lock of an [RWMutex]. Use it to
 // keep a lock until someone else needs it. It works with [WithLockDelay], [WithMinHold],
 // [WithDelegation] and [Select]. The clients that wait for the lock do not need the option.
 //
 // A handle with this option cannot take read locks or be used with a [Cond]; such calls fail with
-// [ErrInvalid]. If the cluster has a node that is too old for the option, locking fails with
-// [errors.ErrUnsupported].
+// [ErrInvalid].
 func WithWanted() HandleOption {
 	return handleOption{"WithWanted", kinds(KindLock), func(c *handleConfig) { c.wanted = true }}
 }
@@ -39,6 +34,5 @@ func (r *acquireRequest) askForNotification() error {
 		return fmt.Errorf("%w: WithWanted applies only to an exclusive lock; use a handle without it", ErrInvalid)
 	}
 	r.wanted, r.wait.Arms[0].Notify = true, true
-	r.minVersion = max(r.minVersion, core.VersionOfNotify)
 	return nil
 }

@@ -1,10 +1,8 @@
 package client_test
 
 import (
-	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -87,15 +85,6 @@ func TestWantedIsRefused(t *testing.T) {
 		all := must(c.LockAll(ctx, "a", "b"))(t)
 		mustPanic(t, client.ErrInvalid, func() { all.Wanted() })
 		testenv.Must(t, all.Unlock(ctx))
-	})
-}
-
-func TestWantedInOldCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, c := dialManualNode(t)
-		result := begin(func() error { return errOf(c.Mutex("m", client.WithWanted()).LockContext(t.Context())) })
-		n.answer(t, <-n.ops, coordv1.Code_CODE_INVALID)
-		wantErr(t, <-result, errors.ErrUnsupported)
 	})
 }
 

@@ -1,5 +1,13 @@
 package core
 
+const (
+	// OldestServed is the state machine version of the previous release. A leader serves no call below it.
+	OldestServed = 11
+
+	// LatestVersion is the latest state machine version that this build supports.
+	LatestVersion = 12
+)
+
 // These constants give the state machine version that introduced each feature or rule. A cluster starts
 // using a version when it applies the corresponding Upgrade command (rule H2). Stored logs depend on the
 // behaviour of every released version, so the code for an older version can never be deleted.

@@ -8,7 +8,7 @@ import (
 const (
 	// Version is the latest state machine version that this build supports. Package core lists what each
 	// version introduced, and TestReleasedBehavior checks that released versions never change.
-	Version = 12
+	Version = core.LatestVersion
 )
 
 // upgrade raises the version that the cluster may use. It never lowers it.

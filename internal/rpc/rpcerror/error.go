@@ -83,26 +83,6 @@ func Info(err error) *errdetails.ErrorInfo {
 // FromStatus returns the parts of a gRPC error. If the error did not come from a node, its whole
 // message is the cause.
 func FromStatus(err error) *Error {
-	info, message := Info(err), status.Convert(err).Message()
-	if info == nil {
-		return New("", message, "")
-	}
-	if m := info.GetMetadata(); m[MetaCause] != "" {
-		return New(m[MetaOp], m[MetaCause], m[MetaHint])
-	}
-	return parseReleased(message)
-}
-
-// parseReleased splits an error message from an older node into its parts. If the message shows that
-// the node does not support rate limiters, the cause is set to [errors.ErrUnsupported].
-func parseReleased(message string) *Error {
-	message, hint, _ := strings.Cut(message, "; ")
-	op, cause, ok := strings.Cut(message, ": ")
-	switch {
-	case !ok, op == "node", strings.HasPrefix(op, "forward to leader"): // the message does not start with the caller's operation
-		return New("", message, hint)
-	case strings.HasPrefix(cause, "kind 9 is not known"):
-		return &Error{op, errors.ErrUnsupported, hint}
-	}
-	return New(op, cause, hint)
+	m := Info(err).GetMetadata()
+	return New(m[MetaOp], cmp.Or(m[MetaCause], status.Convert(err).Message()), m[MetaHint])
 }

@@ -33,13 +33,6 @@ func TestFromStatus(t *testing.T) {
 	}{
 		{Domain, "ignored", map[string]string{"op": "lock a: b; c", "cause": "busy", "hint": "wait"}, [3]string{"lock a: b; c", "busy", "wait"}},
 		{"proxy.test", "upstream: reset; 502", nil, [3]string{"", "upstream: reset; 502", ""}},
-
-		// Released nodes send no parts.
-		{Domain, "lock a: would wait: held; ask again; or not", nil, [3]string{"lock a", "would wait: held", "ask again; or not"}},
-		{Domain, "no leader; run: status", nil, [3]string{"", "no leader", "run: status"}},
-		{Domain, "node: is shutting down; use another node", nil, [3]string{"", "node: is shutting down", "use another node"}},
-		{Domain, "forward to leader 2a: EOF; try again", nil, [3]string{"", "forward to leader 2a: EOF", "try again"}},
-		{Domain, "watch: kind 9 is not known to this version", nil, [3]string{"watch", errors.ErrUnsupported.Error(), ""}},
 	} {
 		s, err := status.New(codes.Aborted, c.message).WithDetails(&errdetails.ErrorInfo{Domain: c.domain, Metadata: c.metadata})
 		if err != nil {
