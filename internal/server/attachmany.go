@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/multistream"
@@ -94,7 +95,7 @@ func (a attachStream) Context() context.Context { return a.ctx }
 
 // SendMsg implements grpc.ServerStream.
 func (a attachStream) SendMsg(response any) error {
-	message, err := multistream.MarshalResponse(response.(*coordv1.AttachResponse))
+	message, err := proto.Marshal(response.(*coordv1.AttachResponse))
 	if err != nil {
 		return status.Errorf(codes.Internal, "encode response: %v", err)
 	}
@@ -109,7 +110,7 @@ func (a attachStream) RecvMsg(request any) error {
 	}
 	frame := request.(*coordv1.AttachRequest)
 	if message, err = protocol.ClipLists(message, frame); err == nil {
-		err = multistream.UnmarshalRequest(message, frame)
+		err = proto.Unmarshal(message, frame)
 	}
 	if err != nil {
 		return status.Errorf(codes.Internal, "decode frame: %v", err) // as gRPC does

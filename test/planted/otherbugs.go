@@ -77,9 +77,6 @@ func serverBugs() []bug {
 		{"replaced-halfway", "the replacement of a member is never finished if the leader changes halfway", tests + "TestMemberReplacedHalfway", []edit{{
 			dir + "membership/reconciler.go", "	case m.Address != AddressOf(m) && isTaken(members, AddressOf(m)):", "	case m.Address != AddressOf(m) && len(members) == 0:",
 		}}},
-		{"field-dropped", "the fast codec of the shared streams drops a field", "internal/rpc/multistream TestCodecKeepsEachField", []edit{{
-			"internal/rpc/multistream/encode.go", " || len(w.GetLineage()) > 0", "",
-		}}},
 		{"old-copy", "a node votes although its data are an old copy", "internal/node/peer TestOldCopy", []edit{{
 			"internal/node/peer/lastseen.go", "	case lastSeen <= lastIndex:", "	case lastSeen <= lastIndex, lastIndex > 0:",
 		}}},

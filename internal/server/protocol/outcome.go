@@ -11,7 +11,6 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/rpc/multistream"
 )
 
 // Limits for one AttachResponse. The outcome that reaches either limit is the last one in its frame.
@@ -103,9 +102,10 @@ func EncodeOutcomes(batch []Outcome) (*coordv1.AttachResponse, []Outcome) {
 		size += batch[n].Size()
 		n++
 	}
-	frame := multistream.NewOutcomes(n)
-	for i, to := range frame.Outcomes.GetOutcomes() {
-		from := &batch[i]
+	outcomes := make([]*coordv1.Outcome, n)
+	for i := range outcomes {
+		from, to := &batch[i], new(coordv1.Outcome)
+		outcomes[i] = to
 		to.Seq, to.Code, to.Token = uint64(from.Seq), coordv1.Code(from.Code), uint64(from.Token)
 		to.Arm, to.Value, to.Delegated = from.Arm, from.Value, from.Delegated
 		if from.Description != nil {
@@ -122,6 +122,7 @@ func EncodeOutcomes(batch []Outcome) (*coordv1.AttachResponse, []Outcome) {
 			to.Entries = EncodeEntries(from.Entries)
 		}
 	}
+	frame := &coordv1.AttachResponse_Outcomes{Outcomes: &coordv1.Outcomes{Outcomes: outcomes}}
 	return &coordv1.AttachResponse{Frame: frame}, batch[n:]
 }
 
