@@ -1,5 +1,5 @@
 # HTTP/JSON routes, in the format that client generators read. They are kept out of the .proto files.
-# internal/frontend/gateway/routes.go implements them, and docs/api.md describes them.
+# The gateway serves them, and docs/api.md describes them.
 type: google.api.Service
 config_version: 3
 http:

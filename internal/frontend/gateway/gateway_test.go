@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -127,21 +126,16 @@ func wantError(t *testing.T, r *http.Response, code int) errorResponse {
 }
 
 // publishedPaths returns the HTTP method and path of each RPC in http.yaml.
-func publishedPaths(t *testing.T) map[string]string {
-	t.Helper()
-	text, err := os.ReadFile("../../../api/coord/v1/http.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+func publishedPaths() map[string]string {
 	paths := map[string]string{}
-	for _, m := range regexp.MustCompile(`selector: coord\.v1\.(\w+)\.(\w+), (\w+): "(.*?)"`).FindAllStringSubmatch(string(text), -1) {
+	for _, m := range regexp.MustCompile(`selector: coord\.v1\.(\w+)\.(\w+), (\w+): "(.*?)"`).FindAllStringSubmatch(coordv1.HTTPRules, -1) {
 		paths[m[1]+"/"+m[2]] = strings.ToUpper(m[3]) + " " + m[4]
 	}
 	return paths
 }
 
 func TestPaths(t *testing.T) {
-	g, paths := serve(t, unimplemented), publishedPaths(t)
+	g, paths := serve(t, unimplemented), publishedPaths()
 	for file := range protoregistry.GlobalFiles.RangeFiles {
 		if file.Package() != "coord.v1" || file.Services().Len() == 0 {
 			continue
