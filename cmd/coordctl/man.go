@@ -18,7 +18,7 @@ func manCommand() *cobra.Command {
 		Args:        app.ArgRange(1, 1),
 		Annotations: map[string]string{app.NeedsNoCluster: ""},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := (manpage.Manual{Section: 1, Version: version}).WriteTree(cmd.Root(), args[0]); err != nil {
+			if err := (manpage.Manual{Section: "1", Version: version}).WriteTree(cmd.Root(), args[0]); err != nil {
 				return &app.Failure{Action: "man", Reason: err.Error(), Code: app.ExitFailed}
 			}
 			return nil

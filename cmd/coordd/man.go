@@ -28,7 +28,7 @@ func manCommand() *cobra.Command {
 			for _, c := range append(root.Commands(), root) {
 				hideHostName(c.Flags())
 			}
-			return manpage.Manual{Section: 8, Version: version}.WriteTree(root, args[0])
+			return manpage.Manual{Section: "8", Version: version}.WriteTree(root, args[0])
 		},
 	}
 }

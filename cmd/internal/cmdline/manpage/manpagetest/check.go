@@ -9,12 +9,13 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"coordd.dev/internal/testenv"
 )
 
 // Check checks the pages in a directory, which belong to root and its subcommands: man prints them
-// without a warning, apropos can index them, and tables and examples look as they do in --help.
+// without a warning, apropos can index them, they contain the help text, and tables and examples look as they do in --help.
 func Check(t *testing.T, root *cobra.Command, dir string) {
 	t.Helper()
 	pages, err := filepath.Glob(filepath.Join(dir, "*.[18]"))
@@ -24,7 +25,7 @@ func Check(t *testing.T, root *cobra.Command, dir string) {
 	testenv.Needs(t, "man", "lexgrog")
 	output(t, "lexgrog", pages...) // checks that apropos can parse each page's NAME section
 	text := output(t, "man", append([]string{"--warnings", "--local-file"}, pages...)...)
-	checkLiteralLines(t, root, text)
+	checkHelp(t, root, text, unwrap(text))
 }
 
 // output runs a program and returns its standard output. The test fails if the program fails or writes to stderr.
@@ -40,18 +41,27 @@ func output(t *testing.T, program string, args ...string) string {
 	return stdout.String()
 }
 
-// checkLiteralLines checks that the rendered pages contain, verbatim, every indented line from the help text and
-// examples of cmd and its subcommands.
-func checkLiteralLines(t *testing.T, cmd *cobra.Command, text string) {
+// checkHelp checks that the rendered pages contain the help text of cmd and its subcommands. Indented lines must
+// appear verbatim in text. All others can be wrapped, so they are looked up in unwrapped.
+func checkHelp(t *testing.T, cmd *cobra.Command, text, unwrapped string) {
 	t.Helper()
-	for line := range strings.Lines(cmd.Long + "\n" + cmd.Example) {
-		if line = strings.TrimRight(line, "\n"); strings.HasPrefix(line, " ") && !strings.Contains(text, strings.TrimSpace(line)+"\n") {
+	lines := strings.Split(cmd.Short+"\n"+strings.ReplaceAll(cmd.Use, "\n  ", "\n")+"\n"+cmd.Long+"\n"+cmd.Example, "\n")
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if _, usage := pflag.UnquoteUsage(f); !f.Hidden {
+			lines = append(lines, usage)
+		}
+	})
+	for _, line := range lines {
+		if !strings.Contains(unwrapped, unwrap(line)) || strings.HasPrefix(line, " ") && !strings.Contains(text, strings.TrimSpace(line)+"\n") {
 			t.Errorf("%s: the manual page lacks the line %q", cmd.CommandPath(), line)
 		}
 	}
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() {
-			checkLiteralLines(t, sub, text)
+			checkHelp(t, sub, text, unwrapped)
 		}
 	}
 }
+
+// unwrap removes all white space.
+func unwrap(text string) string { return strings.Join(strings.Fields(text), "") }
