@@ -41,9 +41,6 @@ func BenchmarkLockUnlock(b *testing.B) {
 }
 
 // BenchmarkDelegated measures Lock and Unlock of a delegated lock, which need no call.
-//
-// On an AMD EPYC, "go run ./test/bench -parts delegation" measures 164 ns per cycle, or 433 ns with 64 goroutines.
-// A sync.Mutex takes 9 ns and 47 ns.
 func BenchmarkDelegated(b *testing.B) {
 	for _, goroutines := range []int{1, 64} {
 		b.Run(fmt.Sprintf("goroutines=%d", goroutines), func(b *testing.B) {

@@ -194,6 +194,20 @@ func (r *fillRun) checkService(ctx context.Context) error {
 	return errors.Join(r.administer(ctx, "lock root/check -- true", ""), r.checkMembers(ctx))
 }
 
+const rewrittenBytes = 32 << 10
+
+// rewrite stores a value of rewrittenBytes n times under the same key.
+func rewrite(ctx context.Context, c *client.Client, name string, n int64) error {
+	var next atomic.Int64
+	values, value := client.NewMap[int64, []byte](c, name, client.WithCodec(client.Raw())), make([]byte, rewrittenBytes)
+	return inParallel(16, func(int) (err error) {
+		for next.Add(1) <= n && err == nil {
+			err = values.StoreContext(ctx, 0, value)
+		}
+		return err
+	})
+}
+
 // churnValues is the number of rewrites after which every node has taken a snapshot.
 const churnValues = 200 << 20 / rewrittenBytes
 

@@ -33,8 +33,6 @@
 //     Go clients. Callers either have their own locks or contend for a single lock. The report also
 //     compares the latency of an uncontended Lock call with the theoretical minimum.
 //   - builds: runs the same workloads on coordd only, and adds callers that sleep for a random time between locks.
-//   - followers: measures Lock in three cases: all followers are healthy, the followers take turns
-//     stalling for 40 ms, or one follower is down.
 //   - clients: measures the Go, Python and TypeScript clients, with concurrent callers sharing one
 //     client. It also measures the JSON API over raw sockets, with one session per socket. For
 //     comparison, it runs redis-py and ioredis against redis-server.
@@ -43,20 +41,13 @@
 //   - send: pipes lines into "coordctl send --lines" while "coordctl recv" or concurrent Go receivers
 //     drain the channel, and checks that each line arrives once and in order. It also kills the leader
 //     halfway, and sends ten times the input. With -release, it measures that release on a sample.
-//   - shards: measures how many shards move when workers join and leave, and how long each handoff takes. The workers
-//     are in-process clients with separate connections.
-//   - shards-start: starts 100 shard workers at once while another client acquires a lock every 5 ms.
-//   - flight: measures Flight.Do calls per second, using a new key for each call.
-//   - identity: compares locking with a JWT and with a static token, in the Go, Python and TypeScript clients.
 //   - redis-pairs: runs redsync against both coordd's Redis port and redis-server.
 //
 // The remaining parts normally run only in the local setting. To run them in the production setting
 // instead, pass -settings production:
 //
-//   - delegation: measures the speedup from client.WithDelegation and its cost to other clients.
 //   - etcd-faults: partitions, pauses or kills the leader or a follower of an external etcd cluster. It fails
 //     if a held lock is lost, or if throughput does not return to 80% within 10 s and stay there on average.
-//   - hot: runs eight processes that continuously contend for one lock.
 //   - queue: measures how much a permanently failing job delays the other jobs in a work queue.
 //   - worker: compares the throughput of Chan.Work with that of hand-written loops that use
 //     Deliveries. It also tracks memory use while processing a million jobs.
@@ -74,7 +65,7 @@
 //
 // # Comparing builds
 //
-// Four benchmarks can compare coordd versions: "builds", "followers", "clients" and "redis-pairs". Use
+// Three benchmarks can compare coordd versions: "builds", "clients" and "redis-pairs". Use
 // -build to compare against another server binary, or -release to compare against a release's server
 // and clients. Each version gets its own cluster. The benchmark alternates between the running
 // clusters, measuring each for 100 to 400 ms, and computes ratios from consecutive measurements.
@@ -150,7 +141,4 @@
 // Add -release to fill the nodes of a release. Release 0.3.0 needs fixed amounts, because it has no capacity guard.
 // With -upgrade, these nodes are upgraded to the current build after the snapshots. They must then report that they
 // are full, and let workers drain the backlog.
-//
-// With -footprint, bench measures the peak memory use of one node that stores large values. Add -build to
-// compare it with another binary.
 package main

@@ -172,3 +172,10 @@ func (b *bench) printFairness() {
 	fmt.Fprintf(b.text, "One lock that %d clients want for %v. Each keeps it for %v, and then pauses as long.\n\n", fairClients, fairTime, fairHold)
 	t.print(b.text)
 }
+
+func onOff(on bool) string {
+	if on {
+		return "on"
+	}
+	return "off"
+}

@@ -42,7 +42,6 @@ type options struct {
 	upgrade       bool
 	memoryMiB     int
 	diskMiB       int
-	footprint     bool
 }
 
 func parse(args []string) (options, error) {
@@ -76,7 +75,6 @@ func parse(args []string) (options, error) {
 	f.BoolVar(&s.upgrade, "upgrade", false, "with -fill payloads=N and -release: upgrade the full nodes to the current build, and drain the backlog")
 	f.IntVar(&s.memoryMiB, "memory", 460, "with -fill: the memory budget of a node in MiB, or 0 for the default")
 	f.IntVar(&s.diskMiB, "disk", 0, "with -fill: give each node a file system of this many MiB; requires root")
-	f.BoolVar(&s.footprint, "footprint", false, "instead measure the resident memory of a node that stores large values")
 	s.scale.addFlags(f)
 	s.fleet.addFlags(f)
 	if err := f.Parse(args); err != nil {
@@ -97,7 +95,7 @@ func parse(args []string) (options, error) {
 	if s.faultTime <= recoveryLimit {
 		return s, fmt.Errorf("-fault-time must exceed %v", recoveryLimit)
 	}
-	if s.teams != "" || s.fill != "" || s.footprint || s.backupMiB > 0 || s.scale.enabled || s.fleet.enabled() {
+	if s.teams != "" || s.fill != "" || s.backupMiB > 0 || s.scale.enabled || s.fleet.enabled() {
 		s.parts = nil
 	}
 	var err error

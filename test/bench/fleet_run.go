@@ -195,3 +195,12 @@ func (r *fleetRun) startProfiles(ctx context.Context) (finish func()) {
 		saving.Wait()
 	}
 }
+
+func sleepUnlessDone(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -32,31 +29,4 @@ func logSizeOf(ctx context.Context, leader *daemons.Node) (size logSize, err err
 		*to = int64(n)
 	}
 	return size, nil
-}
-
-// logFiles has the bytes in each file of a node's log.
-type logFiles map[string]int64
-
-// logFilesOf reads the files, because they are allocated in advance and end with zeros.
-func logFilesOf(n *daemons.Node) (logFiles, error) {
-	paths, _ := filepath.Glob(filepath.Join(n.Data, "raft", "wal", "*.wal"))
-	if len(paths) == 0 {
-		return nil, fmt.Errorf("read the log: %s has none", n.Data)
-	}
-	files := logFiles{}
-	for _, path := range paths {
-		data, err := os.ReadFile(filepath.Clean(path))
-		if err != nil {
-			return nil, fmt.Errorf("read the log: %w", err)
-		}
-		files[path] = int64(len(bytes.TrimRight(data, "\x00")))
-	}
-	return files, nil
-}
-
-func (f logFiles) bytesSince(before logFiles) (n int64) {
-	for path, size := range f {
-		n += size - before[path]
-	}
-	return n
 }

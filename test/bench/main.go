@@ -39,19 +39,12 @@ func parts() []part {
 	return []part{
 		{"pairs", (*bench).measureSystems, true},
 		{"builds", (*bench).measureBuilds, true},
-		{"followers", (*bench).measureFollowers, true},
 		{"clients", (*bench).measureClients, true},
-		{"delegation", (*bench).measureDelegation, false},
-		{"hot", (*bench).measureHotLock, false},
 		{"failover", (*bench).measureFailover, true},
 		{"etcd-faults", (*bench).measureEtcdFaults, false},
 		{"queue", (*bench).measureQueue, false},
 		{"worker", (*bench).measureWorker, false},
 		{"send", (*bench).measureSend, true},
-		{"shards", (*bench).measureShards, true},
-		{"shards-start", (*bench).measureShardStart, true},
-		{"flight", (*bench).measureFlight, true},
-		{"identity", (*bench).measureIdentity, true},
 		{"redis-pairs", (*bench).measureRedisPairs, true},
 		{"redis-fairness", (*bench).measureFairness, false},
 		{"redis-polling", (*bench).measurePolling, false},
@@ -79,8 +72,6 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 			setting, args = production, args[1:]
 		case fleetCommand:
 			return runFleetWorker(ctx, args[1:], os.Stdin, out)
-		case userCommand:
-			return runUser(ctx, args[1:], os.Stdin, out)
 		}
 	}
 	s, err := parse(args)
@@ -106,9 +97,6 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	}
 	if s.fill != "" {
 		return b.measureFill(ctx)
-	}
-	if s.footprint {
-		return b.measureFootprint(ctx)
 	}
 	if s.backupMiB > 0 {
 		return errors.Join(b.measureBackup(ctx), b.report.write(s.out))

@@ -150,3 +150,10 @@ func fetch(ctx context.Context, client *http.Client, url string) (string, error)
 	}
 	return string(b), nil
 }
+
+func resetPeakMemory(pid int) error {
+	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0); err != nil {
+		return fmt.Errorf("reset peak memory: %w", err)
+	}
+	return nil
+}

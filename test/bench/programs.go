@@ -50,7 +50,7 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 		b.etcd = program("etcd", daemons.EtcdPackage)
 	}
 	b.builds = append([]build{{name: presentBuild, coordd: b.coordd}}, b.otherNodes...)
-	if b.hasPart("builds", "followers", "clients", "identity") {
+	if b.hasPart("builds", "clients") {
 		for i := range b.builds {
 			b.builds[i].driver, b.builds[i].source = program("driver", driverPackage), b.root
 		}

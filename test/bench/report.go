@@ -22,19 +22,12 @@ type report struct {
 	Baseline   *baseline         `json:"baseline,omitempty"`
 	Pairs      []result          `json:"pairs,omitempty"`
 	Builds     comparison        `json:"builds,omitempty"`
-	Followers  comparison        `json:"followers,omitempty"`
 	Clients    comparison        `json:"clients,omitempty"`
-	Identity   comparison        `json:"identity,omitempty"`
-	Delegation *delegationReport `json:"delegation,omitempty"`
-	HotLock    []hotLockResult   `json:"hot_lock,omitempty"`
 	Failover   *failoverReport   `json:"failover,omitempty"`
 	EtcdFaults []etcdFaultResult `json:"etcd_faults,omitempty"`
 	Queue      *queueReport      `json:"queue,omitempty"`
 	Worker     *workerReport     `json:"worker,omitempty"`
 	Send       []sendResult      `json:"send,omitempty"`
-	Shards     []shardStep       `json:"shards,omitempty"`
-	ShardStart []shardPhase      `json:"shard_start,omitempty"`
-	Flight     []flightResult    `json:"flight,omitempty"`
 	Backup     []backupStep      `json:"backup,omitempty"`
 	Scale      *scaleReport      `json:"scale,omitempty"`
 
