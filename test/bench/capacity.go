@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -82,9 +81,6 @@ func (r *fillRun) run(ctx context.Context, name string, t *table) (err error) {
 		{"catch-up", func() error { return r.catchUp(connected) }},
 		{"restart", func() error { return r.restartLeader(connected) }},
 		{"cleanup", func() error { disconnect(); return r.free(ctx) }},
-	}
-	if r.upgrade {
-		phases = slices.Replace(phases, 2, 4, fillPhase{"upgrade", func() error { return r.upgradeNodes(ctx) }}, fillPhase{"drain", func() error { return r.drain(ctx) }})
 	}
 	var overBudget error
 	for _, phase := range phases {
@@ -245,36 +241,6 @@ func (r *fillRun) restartLeader(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(r.notePeaks(), leader.Kill(), leader.Start(), leader.AwaitReady(ctx), r.topUp(ctx), r.checkService(ctx))
-}
-
-// upgradeNodes replaces the release with the current build, one node at a time. The cluster must then report that it is full.
-func (r *fillRun) upgradeNodes(ctx context.Context) error {
-	r.nodes = r.builds[0]
-	for _, n := range r.cluster.Nodes() {
-		n.Binary = r.nodes.coordd
-		if err := errors.Join(n.Terminate(), n.Start(), n.AwaitReady(ctx)); err != nil {
-			return err
-		}
-	}
-	return errors.Join(eventually(ctx, func() error { return r.administer(ctx, "status", lowOnCapacity) }), r.checkService(ctx))
-}
-
-// drain processes the backlog of "payloads". Each job sends a small result before it is acknowledged.
-func (r *fillRun) drain(ctx context.Context) error {
-	c := r.clients["a"]
-	results := client.NewChan[int](c, "a/results", 1<<16)
-	return inParallel(int(r.names.Load())/jobsPerChannel+1, func(i int) error {
-		jobs := jobsOf(c, "a", i)
-		n, err := jobs.LenContext(ctx)
-		for ; n > 0 && err == nil; n-- {
-			var job *client.Delivery[[]byte]
-			if job, err = jobs.RecvAck(ctx); err == nil {
-				err = errors.Join(results.SendContext(ctx, n), job.Ack(ctx))
-				r.steps[0].added.Add(-1)
-			}
-		}
-		return err
-	})
 }
 
 // free runs the cleanups, and waits until the cluster is healthy and accepts team A's payloads again.

@@ -40,7 +40,7 @@
 //     Use -engine to measure coordd on embedded or external etcd.
 //   - send: pipes lines into "coordctl send --lines" while "coordctl recv" or concurrent Go receivers
 //     drain the channel, and checks that each line arrives once and in order. It also kills the leader
-//     halfway, and sends ten times the input. With -release, it measures that release on a sample.
+//     halfway, and sends ten times the input.
 //   - redis-pairs: runs redsync against both coordd's Redis port and redis-server.
 //
 // The remaining parts normally run only in the local setting. To run them in the production setting
@@ -138,7 +138,5 @@
 // Commas separate runs, and plus signs separate the steps of one run. A step can have a fixed amount, all of which
 // must be accepted: "payloads+clients=1000" connects 1,000 clients to a cluster with a full backlog.
 //
-// Add -release to fill the nodes of a release. Release 0.3.0 needs fixed amounts, because it has no capacity guard.
-// With -upgrade, these nodes are upgraded to the current build after the snapshots. They must then report that they
-// are full, and let workers drain the backlog.
+// Add -release to fill the nodes of a release.
 package main

@@ -39,7 +39,6 @@ type options struct {
 	teams         string
 	engine        string
 	fill          string
-	upgrade       bool
 	memoryMiB     int
 	diskMiB       int
 }
@@ -72,7 +71,6 @@ func parse(args []string) (options, error) {
 	f.StringVar(&s.engine, "engine", "raft", "with -backup, -fleet or the part failover: raft or etcd (embedded); the last two also accept "+externalEtcd)
 	f.StringVar(&s.teams, "teams", "", "instead let one team use up its share of these resources: sessions,maps,map_bytes,channels,channel_bytes")
 	f.StringVar(&s.fill, "fill", "", "instead let one team fill small nodes with each of these: payloads,objects,sessions,watches,observers,reads,clients,holders; combine them as in payloads+clients=1000")
-	f.BoolVar(&s.upgrade, "upgrade", false, "with -fill payloads=N and -release: upgrade the full nodes to the current build, and drain the backlog")
 	f.IntVar(&s.memoryMiB, "memory", 460, "with -fill: the memory budget of a node in MiB, or 0 for the default")
 	f.IntVar(&s.diskMiB, "disk", 0, "with -fill: give each node a file system of this many MiB; requires root")
 	s.scale.addFlags(f)
@@ -88,9 +86,6 @@ func parse(args []string) (options, error) {
 	}
 	if s.fleet.ttl < time.Second || s.fleet.perWorker < 0 {
 		return s, errors.New("-fleet-ttl must be at least 1s, and -fleet-per-process must not be negative")
-	}
-	if s.upgrade && s.release == "" {
-		return s, errors.New("-upgrade requires -release")
 	}
 	if s.faultTime <= recoveryLimit {
 		return s, fmt.Errorf("-fault-time must exceed %v", recoveryLimit)

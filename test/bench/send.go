@@ -45,14 +45,13 @@ func (b *bench) measureSend(ctx context.Context) error {
 	t := table{texts: 3}
 	t.add("build", "receiver", "leader killed", "lines", "send, ms", "sent/s", "receive, ms", "received/s", "sender's peak RSS, MiB")
 	defer t.print(b.text)
+	runs := []sendResult{
+		{Receiver: ctlReceiver, Lines: b.sendSample},
+		{Receiver: goReceiver, Lines: sendLines},
+		{Receiver: goReceiver, Lines: sendLines, KillLeader: true},
+		{Receiver: goReceiver, Lines: 10 * sendLines},
+	}
 	for _, build := range b.builds {
-		runs := []sendResult{{Receiver: ctlReceiver, Lines: b.sendSample}, {Receiver: goReceiver, Lines: b.sendSample}}
-		if build.name == presentBuild {
-			runs = append(runs,
-				sendResult{Receiver: goReceiver, Lines: sendLines},
-				sendResult{Receiver: goReceiver, Lines: sendLines, KillLeader: true},
-				sendResult{Receiver: goReceiver, Lines: 10 * sendLines})
-		}
 		for _, r := range runs {
 			if r.Build = build.name; !b.only.MatchString(r.Build + ", " + r.Receiver) {
 				continue
