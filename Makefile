@@ -110,7 +110,7 @@ clean: ## remove the output of build, packages and run
 
 ### Test the Go code
 
-.PHONY: test stress test-system test-rounds test-etcd test-etcd-installed race race-concurrent race-other
+.PHONY: test stress test-system test-etcd test-etcd-installed race
 
 # The packages, tests and flags of `make stress`; test/stress/doc.go has examples.
 PKG         ?= $(QUICK)
@@ -127,14 +127,10 @@ QUICK   = ./test/cluster-sim/world ./test/sim ./test/differential $(filter-out $
 # that are out of date. All targets that use them must pass the same build flags.
 QUICKTEST := $(GO) test $(TESTFLAGS) -timeout 30m -o bin/test/quick/
 
-# The quick tests that cost most at full size. SKIPROUNDS=1 makes test-system leave them to test-rounds.
-ROUNDS := AgainstModel|DeadlocksAreExact|CostlyCases|CostlyEntries|InRandomHistories|SameAsGo
-ROUNDS := $(ROUNDS)|FlightLeavesNothing|ShardsMoveAsLittle|RunLeadsAgain|FormInAnyOrder|RivalsWithAConstantValue
-
 test stress: export RAPID_SEED = 1
 
 # Packages run in parallel, so more threads per package only add overhead. test-system and stress use several.
-test: build ## run the quick tests, which need only Go
+test: build ## run the quick tests with fixed seeds, which need only Go
 	$(info Compiling and running the quick tests.)
 	@$(QUICKTEST) -cpu 1 -short -skip '^Example' $(QUICK)
 	$(GOTEST) ./test/quickstart -args -bin '$(CURDIR)/bin'
@@ -143,12 +139,9 @@ stress: ## repeat the quick tests to find flaky ones; PKG=./client and RUN=Fligh
 	@$(GO) run ./test/stress -run '$(value RUN)' $(STRESSFLAGS) $(PKG)
 
 # The slowest packages come first.
-test-system: test-binaries ## run all Go tests at full size, including those with real processes, ports and time
+test-system: test-binaries ## run all Go tests at full size with random seeds, including those with real processes, ports and time
 	@$(GOTEST) $(OVERLAP) ./test/e2e ./test/docs ./cmd/coordctl ./cmd/coordd $(call except,$(QUICK)); status=$$?; \
 		$(QUICKTEST) -count=1 $(OVERLAP) $(if $(SKIPROUNDS),-skip '$(ROUNDS)') $(QUICK) && exit $$status
-
-test-rounds: ## the part of test-system that repeats the most expensive quick tests with more rounds
-	@$(QUICKTEST) -count=1 -run '$(ROUNDS)' $(QUICK)
 
 ETCDTEST := COORDD_ENGINE=etcd $(GOTEST) -tags onetcd,$(TESTTAGS)
 
@@ -163,33 +156,7 @@ test-etcd-installed: test-binaries ## run the etcd engine's tests against the et
 	$(ETCDTEST) ./test/e2e -run 'EtcdWithPassword|EtcdDownAndBack|EtcdMemberPaused|NewEtcd|TwoEtcds|HistoryCannotFillEtcd'
 	$(GOTEST) ./raftstore/etcdlog
 
-# The packages whose goroutines interact on the path of a call.
-CONCURRENT := ./client ./internal/rpc/multistream ./internal/frontend/redis ./internal/server ./internal/server/keys \
-	./internal/server/replica ./internal/server/stream ./raftstore ./raftstore/hraft
-
-# The race detector has nothing to find in packages without goroutines, or in tests that mainly read source or run
-# other programs. cluster-sim would trigger the harmless race that raftstore/hraft/doc.go describes.
-PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./test/sim ./test/jepsen-lite/report \
-	$(addprefix ./internal/,cli/schedule platform/durable frontend/redis/script rpc/rpcerror server/apierror server/protocol server/redact)
-HARNESSES := ./internal/testenv/arch ./internal/platform/buildinfo ./cmd/internal/clientmodule $(addprefix ./test/,cluster-sim/... compat crash differential docs drill e2e monitoring overlay planted quickstart stress)
-OTHER      = $(call except,$(CONCURRENT) $(PURE) $(HARNESSES))
-
-# Race builds share no packages with other builds, so they can use flags that compile faster.
-RACEFLAGS = -race -gcflags=all=-dwarf=false -toolexec='"$(CURDIR)/.ci/toolexec"'
-
-# With more than one CPU, Go's race detector has crashed when two timers of a testing/synctest bubble
-# fire at once. By default it also delays each exit by a second, and some tests start hundreds of processes.
-RACETEST = GORACE=atexit_sleep_ms=0 $(GOTEST) $(RACEFLAGS) $(OVERLAP) -cpu 1
-
 race: race-concurrent race-other ## run the tests under the race detector, with fewer rounds
-
-race-concurrent: ## the part of race that covers the client, the server and the log
-	$(RACETEST) $(CONCURRENT)
-
-# TestNodes, in test/jepsen-lite/disk, mainly runs nodes that are built without the race detector.
-race-other: ## the rest of race
-	$(RACETEST) -skip '^TestNodes$$' $(OTHER)
-	$(RACETEST) ./internal/core/machine -run TestSnapshotWhileApplying
 
 ### Test with other software
 
@@ -220,7 +187,7 @@ test-hosts: test-binaries venv typescript test/hosts/testdata/node/node_modules 
 	$(GOTEST) -v ./test/hosts -args -full
 
 # Without npm, the tests of the Node.js libraries report that these are missing.
-test-redis: ## run Redis client libraries against a cluster whose leader is killed
+test-redis: ## run Redis client libraries against a cluster whose leader is killed; JAVA=1 adds those for Java, which need JDK 25 and Maven 3.10
 	if command -v npm >/dev/null; then $(MAKE) test/redis/testdata/clients/node_modules; fi
 	$(GOTEST) -v ./test/redis -run TestClients -args -full $(if $(filter 1,$(JAVA)),-java)
 
@@ -230,7 +197,8 @@ test-console: test/console/testdata/axe/node_modules ## test the console in head
 screenshots: ## update the pictures of the console in docs/images; takes three minutes
 	$(CONSOLETEST) -v -run TestScreenshots -args -images '$(CURDIR)/docs/images' $(CONSOLEFLAGS)
 
-test-packages: venv clients/typescript/node_modules ## install the packages in small machines, and run the manifests; needs root
+# Without root, `GOWORK=off go test -C deploy ./...` runs the tests that need no containers.
+test-packages: venv clients/typescript/node_modules ## install the packages in containers, run the manifests, and test the Go client with its oldest dependencies; needs root
 	cd deploy && GOWORK=off $(GOTEST) -v -p 1 -parallel 12 ./install ./kubernetes -args -full
 	cd deploy && GOWORK=off $(GOTEST) ./packages
 
@@ -311,7 +279,7 @@ lint: export GOLANGCI_LINT_CACHE = $(CURDIR)/bin/lint-cache
 
 # Outside the workspace, the linter would compile the product again for the tests and for the examples. go list
 # checks that their modules are complete without the workspace.
-lint: tool-golangci-lint tool-buf ## run gofmt, golangci-lint and buf
+lint: tool-golangci-lint tool-buf ## run gofmt, golangci-lint and buf, installing the last two on first use
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted; run gofmt -w:"; echo "$$unformatted"; exit 1; fi
 	for module in . test examples; do $(SOLO) list -C $$module -deps -test ./... >/dev/null || exit; done
 	bin/tools/golangci-lint run --build-tags 'chromium,$(TESTTAGS)' $(ALL)
@@ -342,6 +310,8 @@ check: ## run the checks that gate each submission, without installing system pa
 # Flags for `make bench`, `bench-quick` and `bench-fleet`, such as BENCHFLAGS='-parts builds -release b101c7f6'; see test/bench/doc.go.
 BENCHFLAGS ?=
 
+# Redis, redis-py and ZooKeeper are measured if the Debian packages redis-server, python3-redis and zookeeper are installed.
+# The setting that simulates latency needs Linux and iproute2.
 bench: ## measure everything in about half an hour, and compare with other systems; results in bench-results/
 	if command -v npm >/dev/null; then $(MAKE) bench-libraries; fi
 	if command -v $(PYTHON) >/dev/null; then $(MAKE) venv; fi
@@ -361,9 +331,9 @@ bench-scale: ## measure a million locks, snapshots, a restart, and 100,000 sessi
 bench-console: ## measure how fast the console's pages load, and what an open page costs a node
 	$(CONSOLETEST) -run '^$$' -bench . -benchtime 1x -args $(CONSOLEFLAGS)
 
-# Prerequisites of the targets above.
+### Prepare other targets
 
-.PHONY: test-binaries typescript venv control-plane bench-libraries precompile-gate precompile-slow
+.PHONY: test-binaries typescript venv bench-libraries
 
 # All tests share these programs; see daemons.Build.
 test-system test-etcd test-etcd-installed test-clients test-hosts drill compat: export TEST_BINARIES = $(CURDIR)/bin/test
@@ -391,37 +361,11 @@ test-clients test-python test-hosts test-packages test-kubernetes compat drill l
 PIPINSTALL := -m pip install -q --disable-pip-version-check
 
 # The copy of the requirements marks an environment as complete.
-venv: bin/venv/requirements.txt
+venv: bin/venv/requirements.txt ## create bin/venv for the tests that use Python; PYTHON=python3.15 names the interpreter
 bin/venv/requirements.txt: test/requirements.txt
 	rm -rf $(@D)
 	$(PYTHON) -m venv $(@D)
 	$(@D)/bin/python $(PIPINSTALL) -r $<
 	cp $< $@
 
-bin/python-%t/requirements.txt: test/requirements.txt
-	rm -rf $(@D)
-	@if python$*t -c '' 2>/dev/null; then python$*t -m venv $(@D); \
-	elif command -v micromamba >/dev/null; then \
-		micromamba create -q -y --no-pyc -p '$(CURDIR)/$(@D)' --override-channels -c conda-forge python-freethreading=$* pip; \
-	else echo "Install python$*t, or install micromamba so that make can fetch it, or choose another version with FREETHREADED." >&2; exit 1; fi
-	$(@D)/bin/python $(PIPINSTALL) -c $< pytest opentelemetry-sdk django pydantic
-	cp $< $@
-
-# Debian lacks the Kubernetes servers. Without micromamba, the tests look in PATH and report what is missing.
-KUBERNETES   := 1.34
-CONTROLPLANE  = PATH='$(CURDIR)/bin/kubernetes-$(KUBERNETES)/bin':"$$PATH"
-control-plane:
-	@if [ ! -x bin/kubernetes-$(KUBERNETES)/bin/kube-apiserver ] && command -v micromamba >/dev/null; then \
-		micromamba create -q -y -p '$(CURDIR)/bin/kubernetes-$(KUBERNETES)' --override-channels -c conda-forge \
-			kubernetes-server=$(KUBERNETES) kubernetes-client=$(KUBERNETES) etcd; \
-	fi
-
-# These fill the build cache for the last steps of each CI tier, while earlier tests wait.
-precompile-gate:
-	$(GO) list $(RACEFLAGS) -tags '$(TESTTAGS)' -export -test $(CONCURRENT) >/dev/null
-
-precompile-slow:
-	$(GO) list -tags onetcd,$(TESTTAGS) -export -test ./client >/dev/null
-	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && git archive $(RELEASE) | tar -x -C "$$dir" && \
-		$(GO) list -C "$$dir" -export ./cmd/... ./client/... ./coordtest ./test/jepsen-lite >/dev/null
-	$(GO) list $(RACEFLAGS) -tags '$(TESTTAGS)' -export -test $(OTHER) >/dev/null
+include .ci/tiers.mk

@@ -28,7 +28,7 @@ func Needs(t testing.TB, programs ...string) {
 	System(t)
 	for _, program := range programs {
 		if _, err := exec.LookPath(program); err != nil {
-			Missing(t, "%v; CONTRIBUTING.md says what to install", err)
+			Missing(t, "%v; .ci/README.md says what to install", err)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func scheduleEnv(n int, race bool) []string {
 	// The lengths are coprime, so that every combination occurs.
 	procs, gc := []int{2, 8, 1, 4}, []int{200, 100, 25}
 	if race {
-		procs = []int{1} // see RACETEST in the Makefile
+		procs = []int{1} // see RACETEST in .ci/tiers.mk
 	}
 	return []string{fmt.Sprint("GOMAXPROCS=", procs[n%len(procs)]), fmt.Sprint("GOGC=", gc[n%len(gc)])}
 }
