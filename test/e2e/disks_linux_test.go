@@ -21,7 +21,7 @@ import (
 )
 
 // Whatever the disk of one node does, the others go on, nothing that was acknowledged is lost, and
-// the node logs what is wrong. docs/recovery.md quotes these texts.
+// the node logs what is wrong. docs/recovery.md quotes several of these texts.
 func TestDisks(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
