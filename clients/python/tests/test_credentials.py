@@ -20,7 +20,7 @@ def test_an_oversized_token_is_rejected(monkeypatch):
 
 
 def test_relative_certificate_paths_survive_chdir(tmp_path, monkeypatch):
-    monkeypatch.setattr(ssl, "create_default_context", lambda cafile: Mock(verify_flags=0, ca=Path(cafile).read_text()))
+    monkeypatch.setattr(ssl, "create_default_context", lambda cafile: Mock(ca=Path(cafile).read_text()))
     monkeypatch.chdir(tmp_path)
     for name in "ca", "cert", "key":
         Path(name).write_text("old")

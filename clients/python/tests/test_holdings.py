@@ -149,7 +149,7 @@ def test_a_plain_acquire_waits_for_a_lost_block(client, operator, name):
 async def test_a_request_that_has_timed_out_cannot_release_the_lock_of_another(aclient, name):
     winner, loser = aclient.lock(name), aclient.lock(name)
     await asyncio.wait_for(winner.acquire(), PATIENCE)
-    with pytest.raises(asyncio.TimeoutError):
+    with pytest.raises(TimeoutError):
         await asyncio.wait_for(asyncio.create_task(loser.acquire()), 0.01)
     with pytest.raises(RuntimeError):
         await loser.release()

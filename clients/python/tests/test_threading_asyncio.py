@@ -42,18 +42,15 @@ async def test_a3_timeouts(aclient, client, name):
         for wait in aclient.lock(name).acquire, aclient.semaphore(name).acquire, aclient.event(name).wait:
             assert await wait(timeout=0) is False
             assert await wait(timeout=BRIEF) is False
-            with pytest.raises(asyncio.TimeoutError):
+            with pytest.raises(TimeoutError):
                 await asyncio.wait_for(wait(), BRIEF)
 
 
 def test_a4_several_event_loops(aclient, name):
-    async def make_standard():
-        return asyncio.Event()
-
     async def wait_briefly(event):
         await asyncio.wait_for(event.wait(), BRIEF)
 
-    standard = asyncio.run(make_standard())
+    standard = asyncio.Event()
     with pytest.raises(RuntimeError, match="different"):
         for _ in range(2):
             try:
@@ -62,7 +59,7 @@ def test_a4_several_event_loops(aclient, name):
                 pass
 
     for _ in range(2):
-        with pytest.raises(asyncio.TimeoutError):
+        with pytest.raises(TimeoutError):
             asyncio.run(wait_briefly(aclient.event(name)))
     lock = aclient.lock(name)
     assert asyncio.run(lock.acquire())

@@ -133,8 +133,8 @@ def test_a_watch_misses_nothing_when_it_connects_again(client, name, monkeypatch
 @in_event_loop
 async def test_a_task_watches_until_it_is_cancelled(aclient, name):
     changes = aclient.map(name).watch()
-    assert (await changes.__anext__()).type == "synced"
+    assert (await anext(changes)).type == "synced"
     await aclient.map(name).set("a", 1)
-    assert (await changes.__anext__()).value == 1
-    with pytest.raises(asyncio.TimeoutError):
-        await asyncio.wait_for(changes.__anext__(), BRIEF)
+    assert (await anext(changes)).value == 1
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(anext(changes), BRIEF)

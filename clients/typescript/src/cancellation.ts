@@ -54,8 +54,7 @@ function relayAbort(this: AbortSignal): void {
 
 /** The registration ends with the last listener, because it keeps a signal from `AbortSignal.any` in memory. */
 function listenTo(signal: AbortSignal, listener: Listener): () => void {
-  const relay = relays.get(signal) ?? new Cancellation();
-  relays.set(signal, relay);
+  const relay = relays.getOrInsertComputed(signal, () => new Cancellation());
   if (!relay.hasListeners) signal.addEventListener("abort", relayAbort, { once: true });
   const forget = relay.listen(listener);
   return () => {

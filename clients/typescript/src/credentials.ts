@@ -6,14 +6,9 @@ import tls from "node:tls";
 import { isDeepStrictEqual } from "node:util";
 import { CoorddError, messageOf } from "./errors.js";
 
-/** Lists the CAs that this thread trusts by default, if the runtime can list them. */
-export function defaultCAs(): string[] | undefined {
-  return (tls as { getCACertificates?: () => string[] }).getCACertificates?.();
-}
-
 /** Returns the CAs, unless they are this thread's defaults. An explicit list would disable OpenSSL's store, which Node cannot list. */
 export function unlessDefault(cas: string[] | undefined): string[] | undefined {
-  return cas && !isDeepStrictEqual(cas, defaultCAs()) ? cas : undefined;
+  return cas && !isDeepStrictEqual(cas, tls.getCACertificates()) ? cas : undefined;
 }
 
 /** Returns the token in a text. Its error names the origin, and never includes the text. */

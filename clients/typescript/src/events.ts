@@ -1,6 +1,6 @@
 // The events of rule K11. Each has a channel of node:diagnostics_channel, such as coordd:retry.
 
-import { type Channel, channel } from "node:diagnostics_channel";
+import { channel } from "node:diagnostics_channel";
 import { monotonic } from "./clock.js";
 import { CoorddError } from "./errors.js";
 
@@ -28,9 +28,6 @@ export interface Events {
   failed: { object: string; reason: string; error: unknown };
 }
 
-/** If Node collects a channel that nobody refers to, it can drop a subscription that follows soon after. */
-const channels: Partial<Record<keyof Events, Channel>> = {};
-
 /** Describes the events that a program must not miss. */
 const warnings: { [Name in keyof Events]?: (message: Events[Name]) => string } = {
   lost: ({ object, reason }) => `${object} was lost: ${reason}`,
@@ -52,7 +49,7 @@ export class Throttle {
 
 /** @internal */
 export function publish<Name extends keyof Events>(name: Name, message: Events[Name]): void {
-  const events = (channels[name] ??= channel(`coordd:${name}`));
+  const events = channel(`coordd:${name}`);
   if (events.hasSubscribers) events.publish(message);
   else if (warnings[name]) process.emitWarning(warnings[name](message), "CoorddWarning");
 }

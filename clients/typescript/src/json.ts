@@ -88,8 +88,7 @@ const privateFields = new WeakMap<object, boolean>();
 
 /** Private fields have no reflection, so only the source of a class shows them. */
 function hasPrivateFields(prototype: object): boolean {
-  if (!privateFields.has(prototype)) privateFields.set(prototype, PRIVATE_FIELD.test(Function.prototype.toString.call(prototype.constructor)));
-  return privateFields.get(prototype) === true;
+  return privateFields.getOrInsertComputed(prototype, () => PRIVATE_FIELD.test(Function.prototype.toString.call(prototype.constructor)));
 }
 
 /** Reports whether an unsigned JSON number keeps its value in JavaScript. An integer must also keep its digits when it is printed. */

@@ -164,7 +164,7 @@ export class LockManager {
 
   /** Lists a request under its names until the returned function is called. */
   #register(names: string[], request: LocalRequest): () => void {
-    for (const name of names) this.#requests.set(name, (this.#requests.get(name) ?? new Set<LocalRequest>()).add(request));
+    for (const name of names) this.#requests.getOrInsertComputed(name, () => new Set()).add(request);
     return () => {
       for (const name of names) {
         const requests = this.#requests.get(name);

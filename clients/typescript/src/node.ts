@@ -2,6 +2,7 @@
 
 import { lookup } from "node:dns";
 import { isIP } from "node:net";
+import { promisify } from "node:util";
 import { monotonic } from "./clock.js";
 import type { Endpoint } from "./settings.js";
 import { ignore } from "./waiting.js";
@@ -47,17 +48,12 @@ export class Node {
   /** Looks the name up. Known addresses keep their order, and stay if the lookup fails. */
   resolve(): Promise<void> {
     this.#lookedUpAt = monotonic();
-    return (this.#lookup ??= new Promise<void>((resolve, reject) => {
-      lookup(this.endpoint.host, { all: true }, (error, results) => {
-        if (error) {
-          reject(error);
-          return;
-        }
-        const found = results.map(({ address }) => address);
-        this.addresses = [...new Set([...this.addresses.filter((address) => found.includes(address)), ...found])];
-        resolve();
-      });
-    }).finally(() => (this.#lookup = undefined)));
+    return (this.#lookup ??= this.#updateAddresses().finally(() => (this.#lookup = undefined)));
+  }
+
+  async #updateAddresses(): Promise<void> {
+    const found = (await promisify(lookup)(this.endpoint.host, { all: true })).map(({ address }) => address);
+    this.addresses = [...new Set([...this.addresses.filter((address) => found.includes(address)), ...found])];
   }
 
   /** Moves an address that has failed to the end, unless another request has done so. */

@@ -2,8 +2,9 @@
 
 import { isIPv4 } from "node:net";
 import { basename, resolve } from "node:path";
+import tls from "node:tls";
 import * as check from "./check.js";
-import { defaultCAs, type LastValid, parseToken } from "./credentials.js";
+import { type LastValid, parseToken } from "./credentials.js";
 
 /**
  * Client settings. Durations are in ms. If `endpoints` is set, the client ignores the environment variables for certificates, keys
@@ -105,7 +106,7 @@ export function settingsOf(given: ClientOptions | undefined): Settings {
     throw new TypeError(`cluster ${check.show(settings.cluster)} is not a valid cluster ID; to find the ID, run: coordctl status`);
   }
   if (!settings.tls) checkPlainText(settings, check.flag("insecure", options.insecure));
-  return { ...settings, defaultCAs: settings.tls && files.caFile === undefined ? defaultCAs() : undefined };
+  return { ...settings, defaultCAs: settings.tls && files.caFile === undefined ? tls.getCACertificates() : undefined };
 }
 
 function environment(variable: string): string | undefined {

@@ -55,19 +55,6 @@ describe("a program", { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual([await line(), await line(), await exit], ["true", "HoldLostError", 0]);
   });
 
-  test("gets events if it subscribes just after a garbage collection", async (t) => {
-    const { line } = run(t, `import { subscribe } from "node:diagnostics_channel";
-      import { setTimeout as delay } from "node:timers/promises";
-      import { publish } from "./dist/events.js";
-      publish("retry", "unheard");
-      await delay(10);
-      gc();
-      subscribe("coordd:retry", (message) => console.log(message));
-      await delay(200);
-      publish("retry", "heard");`, ["--expose-gc"]);
-    assert.equal(await line(), "heard");
-  });
-
   test("does not pass its flags to the renewal thread", async (t) => {
     const mainOnly = 'data:text/javascript,import{isMainThread}from"node:worker_threads";if(!isMainThread)process.exit(1)';
     const source = 'import { locks } from "coordd"; console.log(await locks.request("flags", (lock) => lock.name));';

@@ -32,8 +32,7 @@ function milliseconds(seconds) {
 
 /** Works under a hold, and returns the command that has ended the work. */
 function work(command, hold) {
-  let end;
-  const ended = new Promise((resolve) => (end = resolve));
+  const { promise: ended, resolve: end } = Promise.withResolvers();
   works.set(command.id, { hold, end, ended });
   const { signal } = hold;
   const cancelled = () => write(command, "cancelled");

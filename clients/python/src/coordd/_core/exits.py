@@ -1,4 +1,4 @@
-"""Calls functions at the end of the process, also in a child of `multiprocessing`, which may skip `atexit`."""
+"""Calls functions at exit, also in a child of `multiprocessing`, which drops inherited `atexit` functions."""
 
 import atexit
 import multiprocessing
@@ -20,7 +20,7 @@ def register(function: _Function) -> None:
     _functions.add(function)
     if multiprocessing.parent_process() and os.getpid() not in _children:
         _children.add(os.getpid())
-        import_module("multiprocessing.util").Finalize(None, _end_child, exitpriority=-1_000)
+        import_module("multiprocessing.util").Finalize(None, _end, exitpriority=-1_000)
 
 
 def unregister(function: _Function) -> None:
@@ -32,18 +32,6 @@ def unregister(function: _Function) -> None:
 def _end() -> None:
     for function in list(_functions):
         function(_other_threads())
-
-
-def _end_child() -> None:
-    def end_after_threads() -> None:
-        while running := [thread for thread in _other_threads() if not thread.daemon]:
-            running[0].join()
-        _end()
-
-    if all(thread.daemon for thread in _other_threads()):
-        _end()
-    else:  # the child waits for its threads only after its finalizers
-        threading.Thread(target=end_after_threads, name=THREAD_NAME, daemon=False).start()
 
 
 def _other_threads() -> list[threading.Thread]:
