@@ -90,7 +90,7 @@ def test_a_success_ends_the_wait_for_a_fresh_job(client, operator, name, long_in
     worker.result()
 
 
-def test_a_worker_does_not_spin_if_a_node_ignores_fresh_only(client, name, long_interval, monkeypatch):
+def test_a_worker_does_not_spin_if_a_failed_job_arrives_as_fresh(client, name, long_interval, monkeypatch):
     async def ignore_field(channel, calls, deadline, priority, *, fresh_only):
         grant = await get(channel, calls, deadline, priority)
         attempts.append(grant.answer["attempt"])

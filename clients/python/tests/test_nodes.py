@@ -51,7 +51,7 @@ def test_the_client_does_not_move_to_a_new_leader_that_has_failed_it(nodes):
         assert call.result() is False
 
 
-def test_a_watch_leaves_a_silent_leader_although_a_follower_is_too_old_to_tell(nodes):
+def test_a_watch_leaves_a_silent_leader_although_a_poll_of_a_follower_fails(nodes):
     old, new, follower = nodes
     with connected(nodes) as client:
         answer(new.expect("leader?after_term=0"), "no such path", 404)

@@ -1,4 +1,4 @@
-"""Bulk sends. The vectors and test/clients cover batching, older nodes and cluster faults."""
+"""Bulk sends. The vectors and test/clients cover batching and cluster faults."""
 
 import asyncio
 import contextlib
@@ -162,7 +162,7 @@ async def test_a_failure_cancels_a_waiting_async_iterable(aclient, name):
 async def test_the_progress_survives_wait_for(aclient, operator, name):
     sending = asyncio.ensure_future(aclient.queue(name, 3).send_all(itertools.count()))
     await async_until(lambda: operator.waiters("chan", name))
-    with fails(asyncio.TimeoutError, 3, 1):
+    with fails(TimeoutError, 3, 1):
         await asyncio.wait_for(sending, BRIEF)
     await async_until(lambda: not operator.waiters("chan", name))
 
@@ -172,7 +172,7 @@ async def test_the_progress_survives_a_timeout_that_has_no_cause(aclient, operat
     sending = asyncio.ensure_future(aclient.queue(name, 3).send_all(itertools.count()))
     await async_until(lambda: operator.waiters("chan", name))
     sending.cancel()
-    with fails(asyncio.TimeoutError, 3, 1):
+    with fails(TimeoutError, 3, 1):
         try:
             await sending
         except asyncio.CancelledError:

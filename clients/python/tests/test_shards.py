@@ -81,15 +81,13 @@ def test_another_number_of_shards_is_a_mismatch(client, name):
 
 
 @pytest.mark.parametrize("gap", [{"skipped": "1"}, coordd.Refused("restored", reason="SESSION_OVER")])
-def test_an_observer_passes_old_nodes_old_changes_and_gaps(client, name, monkeypatch, gap):
+def test_an_observer_passes_old_changes_and_gaps(client, name, monkeypatch, gap):
     owner = own(client, name, 0, "a")
     old = {"type": "CHANGE_TYPE_ENDED", "name": f"{name}/0", "token": owner.token - 1}
     responses = [{"revision": "1"}, {"changes": [old]}, gap, {"revision": "1"}, {"revision": "1"}]
     outages, list_owners = [], OwnersWatch._list
 
     async def read(watch, _):
-        if "prefix" in watch._query:
-            raise coordd.Refused('the parameter "prefix" is unknown', reason="INVALID")
         if isinstance(response := responses.pop(0), Exception):
             raise response
         watch._revision = "1"
@@ -113,8 +111,8 @@ def test_an_observer_passes_old_nodes_old_changes_and_gaps(client, name, monkeyp
 async def test_a_task_observes_until_it_is_cancelled(client, aclient, name):
     shards = aclient.shards(name, 1024)
     observed = shards.observe()
-    assert await observed.__anext__() == [None] * 1024
+    assert await anext(observed) == [None] * 1024
     own(client, name, 1023, "a", 1024)
-    assert (await observed.__anext__())[1023].value == (await shards.owner(1023)).value == "a"
-    with pytest.raises(asyncio.TimeoutError):
-        await asyncio.wait_for(observed.__anext__(), BRIEF)
+    assert (await anext(observed))[1023].value == (await shards.owner(1023)).value == "a"
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(anext(observed), BRIEF)

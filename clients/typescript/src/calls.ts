@@ -232,8 +232,7 @@ export class Calls {
   /** Waits in the client until the earlier calls for the same queue have ended, or the timeout has passed (rule K9). */
   async #runInTurn<T>(run: Run<T>): Promise<T> {
     const key = JSON.stringify([run.call.path, run.call.queue]);
-    const gate = (run.queue = this.#queues.get(key) ?? new LocalQueue(1));
-    this.#queues.set(key, gate);
+    const gate = (run.queue = this.#queues.getOrInsertComputed(key, () => new LocalQueue(1)));
     const { call, signal } = run;
     const end = call.timeout === 0 ? Infinity : run.end;
     if (!gate.tryEnter() && !(await inTime((limit) => gate.waiters.wait(limit), end, signal))) return this.#runInSessions(run);
@@ -292,8 +291,7 @@ export class Calls {
         else run.cleanup = this.#pool.discard(session);
         if (unknown) throw outcomeUnknown(call.what, error);
         const again = revoked || error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));
-        if (run.outer.length > 0 && isRefusal(error, "INVALID")) run.outer = []; // an older node knows no lineage
-        else if (!again) await this.#extraReaders.makeRoom(error, signal);
+        if (!again) await this.#extraReaders.makeRoom(error, signal);
       } finally {
         forget();
       }

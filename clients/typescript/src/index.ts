@@ -1,4 +1,4 @@
-// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K29 the comments cite.
+// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K32 the comments cite.
 //
 //   locks, semaphore, election, queue, limiter, once, map   the API; each turns its arguments into a call
 //   flight, shared-call, shards                             the API that is composed of onces and elections (K20 to K23)

@@ -42,7 +42,7 @@ export class Pacer {
     if (attempt > 1 || this.interval === 0) this.#restart(this.interval || FIRST_INTERVAL);
   }
 
-  /** Reports whether a job may run. `freshOnly` describes its receive, and an old node might have ignored it. */
+  /** Reports whether a job may run. A job that last failed under version 11 can arrive despite `freshOnly`. */
   admit(attempt: number, freshOnly: boolean): boolean {
     if (this.remaining > 0) return attempt === 1;
     if (this.interval > 0 && (attempt > 1 || !freshOnly)) this.#restart((this.#trust > 0 ? 1.05 : 2) * this.interval);

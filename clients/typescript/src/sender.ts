@@ -3,7 +3,7 @@
 
 import type { Signal } from "./cancellation.js";
 import { monotonic, setImmediate } from "./clock.js";
-import { isRefusal, OutcomeUnknownError } from "./errors.js";
+import { OutcomeUnknownError } from "./errors.js";
 import { encode } from "./json.js";
 import { Waiters } from "./waiting.js";
 
@@ -14,9 +14,6 @@ const MAX_BATCH_SIZE = 240 << 10;
 
 /** How long the iterator may block the event loop before its elements are flushed, in ms. */
 const TIME_SLICE = 10;
-
-/** The reasons of an older cluster version and of an older node. */
-const UNSUPPORTED = ["UNFIT", ""];
 
 type Values = Iterable<unknown> | AsyncIterable<unknown>;
 
@@ -90,19 +87,17 @@ export class Sender {
 
   async #sendBatches(send: Send, signal: Signal): Promise<void> {
     let limit = MAX_BATCH;
-    let supported = true;
     let blocked = false;
     for (;;) {
       while (this.#buffer.length === 0 && !this.#inputEnded) await this.#added.wait(signal);
       if (this.#buffer.length === 0) return;
-      const batch = this.#nextBatch(supported && !blocked ? limit : 1);
-      let sent = 0;
+      const batch = this.#nextBatch(blocked ? 1 : limit);
+      let sent: number;
       try {
         sent = await send(batch);
       } catch (error) {
         if (error instanceof OutcomeUnknownError) this.progress.unknown = batch.length;
-        if (batch.length === 1 || !isRefusal(error, ...UNSUPPORTED)) throw error;
-        supported = false;
+        throw error;
       }
       blocked = sent < batch.length;
       // The cluster also logs the elements that do not fit.

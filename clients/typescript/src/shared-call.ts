@@ -21,9 +21,6 @@ const MAX_ERROR_BYTES = 1024;
  */
 const SHORTEST_KEEP = "0.000000001s";
 
-/** A node up to release 0.3.0 ignores `try` in a repeated call, and waits. */
-const OLD_NODE_DELAY = 50_000;
-
 export interface Caller {
   callback: (run: OnceRun) => unknown;
   keep: string | undefined;
@@ -153,7 +150,7 @@ export class SharedCall {
     const body = { request_id: request.id, name: this.name, try: true };
     while (request === this.#request && this.#late.size > 0) {
       const callers = [...this.#late];
-      const answer = await request.session.send({ path: "onces:begin", body, wait: OLD_NODE_DELAY, signal: this.#ended }).catch((error: unknown) => error);
+      const answer = await request.session.send({ path: "onces:begin", body, signal: this.#ended }).catch((error: unknown) => error);
       if (!isRefusal(answer, "BUSY")) break;
       for (const caller of callers) this.#late.delete(caller);
     }

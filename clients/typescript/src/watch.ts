@@ -23,7 +23,7 @@ export interface Position {
   revision: string;
 }
 
-/** One object, or all whose names have a prefix. Older nodes know no prefix, and send all objects of the kind. */
+/** One object, or all whose names have a prefix. */
 export type Selector = { name: string } | { prefix: string };
 
 /**
@@ -35,16 +35,10 @@ export async function* watch(loop: Loop, kind: string, of: Selector, after?: Pos
   const { calls, signal } = loop;
   const { transport } = calls;
   const [field, name] = "name" in of ? ["name", of.name] : ["prefix", of.prefix];
-  const send = (filter: string): Promise<Answer<{ result: Changes }>> => {
-    const path = `${PATH}?kind=${kind}${filter}${after ? `&after=${after.revision}` : ""}`;
+  const open = (): Promise<Answer<{ result: Changes }>> => {
+    const path = `${PATH}?kind=${kind}&${field}=${encodeURIComponent(name)}${after ? `&after=${after.revision}` : ""}`;
     return calls.pending(signal, (signal) => transport.send({ path, signal, stream: true, cluster: after?.cluster }));
   };
-  const open = (): ReturnType<typeof send> =>
-    send(`&${field}=${encodeURIComponent(name)}`).catch((error: unknown) => {
-      // INVALID can also mean that the position is lost. A wider watch needs more rights, so the caller first begins anew.
-      if (field === "prefix" && !after && isRefusal(error, "INVALID")) return send("");
-      throw error;
-    });
   for (let failures = 0; ; failures++) {
     try {
       const answer = await loop.retry(open);

@@ -1,12 +1,11 @@
 // Several locks, weights, minimum holds, onces, maps and deadlocks (rules K16 and K17).
 
 import assert from "node:assert/strict";
-import { json } from "node:stream/consumers";
 import { describe, test } from "node:test";
 import { DeadlockError } from "coordd";
 import { domException, startNode, unreachable, until } from "./cluster.mjs";
 
-const { api, connect, endpoint, startProxy, waiting } = await startNode();
+const { connect, endpoint, startProxy, waiting } = await startNode();
 const ifAvailable = { ifAvailable: true };
 const detect = { detectDeadlocks: true };
 
@@ -107,14 +106,8 @@ describe("calls", { concurrency: 4, timeout: 240_000 }, () => {
     await dispose();
   });
 
-  test("a call under its own lock only waits without detectDeadlocks, and at a node that knows no lineage", async (t) => {
-    const oldNode = async (answer, _, request) => {
-      const body = await json(request);
-      const result = "lineage" in body || "site" in body ? { error: { code: 3, status: "", reason: "INVALID" } } : await api("locks:lock", body);
-      answer.writeHead(result.error ? 400 : 200).end(JSON.stringify(result));
-    };
-    for (const { locks } of [connect(t), connect(t, { ...detect, endpoints: await startProxy(t, { "/v1/locks:lock": oldNode }) })]) {
-      await assert.rejects(locks.request("off", () => locks.acquire("off", { timeout: 500 })), domException("TimeoutError"));
-    }
+  test("a call under its own lock only waits without detectDeadlocks", async (t) => {
+    const { locks } = connect(t);
+    await assert.rejects(locks.request("off", () => locks.acquire("off", { timeout: 500 })), domException("TimeoutError"));
   });
 });

@@ -84,7 +84,7 @@ describe("a failing worker", { timeout: 120_000 }, () => {
   });
 
   for (const [kind, value] of [["job", 1], ["undecodable element", JSON.rawJSON("9007199254740993")]]) {
-    test(`does not spin on a failing ${kind} if a node ignores fresh_only`, async (t) => {
+    test(`does not spin on a failing ${kind} that arrives as fresh`, async (t) => {
       prolongIntervals(t);
       const [stop, name] = [new AbortController(), `ignored/${kind}`];
       let receives = 0;

@@ -1,4 +1,4 @@
-// Bulk sends (rule K27). The vectors and test/clients cover batching, older nodes and cluster faults.
+// Bulk sends (rule K27). The vectors and test/clients cover batching and cluster faults.
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";

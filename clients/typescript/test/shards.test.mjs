@@ -89,14 +89,6 @@ describe("shards", { concurrency: 4, timeout: 240_000 }, () => {
     assert.deepEqual(await next(observer), [null, "restored"]);
   });
 
-  test("an observer watches all elections of a node that knows no prefix", async (t) => {
-    const endpoints = await startProxy(t, { "/v1/objects:watch": (answer, forward, { url }) => (url.includes("prefix=") ? invalid(answer) : forward()) });
-    const observer = connect(t, { endpoints }).shards("old", 1).observe();
-    assert.deepEqual(await next(observer), [null]);
-    await own("old", 1, 0, "a");
-    assert.deepEqual(await next(observer), ["a"]);
-  });
-
   test("wrong arguments", async (t) => {
     const client = connect(t);
     for (const count of [0, 1.5, 1025]) assert.throws(() => client.shards("a", count), RangeError);

@@ -89,7 +89,7 @@ def durations(**seconds: float) -> Json:
 
 
 def idle_timeout(seconds: float | None) -> Json:
-    """Return the field for an idle timeout, or none, because older nodes refuse it."""
+    """Return the field for an idle timeout, if one is given."""
     if seconds is not None and not 1 <= seconds <= _MAX_IDLE_TIMEOUT:
         raise ValueError(f"idle_timeout is {seconds}, but must be between 1 and {_MAX_IDLE_TIMEOUT:,} seconds")
     return durations(idle_timeout=seconds or 0)

@@ -38,7 +38,7 @@ class Backoff:
             self._restart(self.interval or FIRST_INTERVAL)
 
     def admit(self, attempt: int, fresh_only: bool) -> bool:
-        """Report whether a job may run. `fresh_only` describes its receive, and an old node might have ignored it."""
+        """Report whether a job may run. A job that last failed under version 11 can arrive despite `fresh_only`."""
         if self.end.left() > 0:
             return attempt == 1
         if self.interval and (attempt > 1 or not fresh_only):

@@ -25,7 +25,6 @@ from .sessions import Session
 from .waiting import Deadline, Flag, Job, Stopped, within
 
 _ONLY_FOR_WAITERS = "0.000000001s"  # a keep of 0 means forever
-_OLD_NODE_DELAY = 50.0  # seconds; nodes running 0.3.0 or earlier ignore `try` in a retried call and block
 
 # The flight calls that enclose the current code. Tasks inherit this list from the code that starts them.
 _running: contextvars.ContextVar[tuple[SharedCall, ...]] = contextvars.ContextVar("coordd.flights", default=())
@@ -162,8 +161,7 @@ class SharedCall:
             self.joined = Flag()
             callers, session.in_doubt = set(self.callers), True
             try:
-                await self.link.nodes.send(
-                    Request(request.path, body, request.cluster, wait=_OLD_NODE_DELAY, outlasts_outage=True))
+                await self.link.nodes.send(Request(request.path, body, request.cluster, outlasts_outage=True))
             except Refused as refusal:
                 if refusal.reason == "BUSY":
                     _admit(callers)

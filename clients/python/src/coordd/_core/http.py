@@ -19,7 +19,7 @@ _MAX_BODY = 64 << 20  # bytes; a node's answer has at most 4 MiB before it becom
 _READ_SIZE = 64 << 10
 _MAX_IDLE_SECONDS = 30.0  # less than a node and most proxies allow
 
-_NOT_HTTP = "the response is not HTTP; check the port and TLS settings, and upgrade coordd if it predates this client"
+_NOT_HTTP = "the response is not HTTP; check the port and TLS settings"
 
 # What reading or writing can raise. ValueError is a malformed response.
 FAILURES = (OSError, EOFError, ValueError)

@@ -6,7 +6,7 @@ of that buffer, so an item is sent even while the iterator blocks.
 
 from itertools import accumulate, islice
 
-from ..errors import Error, OutcomeUnknown, Refused
+from ..errors import Error, OutcomeUnknown
 from ..progress import SendProgress
 from .calls import Calls
 from .messages import encode
@@ -17,7 +17,6 @@ from .waiting import Deadline, Flag, Job, Stopped
 
 _MAX_BATCH = 1_024  # elements
 _MAX_BATCH_SIZE = 240 << 10  # characters of base64
-_UNSUPPORTED = ("UNFIT", "")  # the reasons of an older cluster version and of an older node
 _TIME_SLICE = 0.01  # seconds after which the caller checks for a cancellation or a lost hold
 
 
@@ -94,16 +93,10 @@ class Sender:
         return len(self._buffer) >= 2 * _MAX_BATCH or self._size_added - self._size_removed >= 2 * _MAX_BATCH_SIZE
 
     async def _run(self, calls: Calls) -> bool:
-        limit, supported, blocked = _MAX_BATCH, True, False
+        limit, blocked = _MAX_BATCH, False
         await self._added.wait()
-        while batch := await self._next_batch(limit if supported and not blocked else 1):
-            try:
-                sent = await self._send(calls, batch)
-            except Refused as refusal:
-                if len(batch) == 1 or refusal.reason not in _UNSUPPORTED:
-                    raise
-                supported = False
-                continue
+        while batch := await self._next_batch(1 if blocked else limit):
+            sent = await self._send(calls, batch)
             blocked = sent < len(batch)
             if len(batch) > 1:  # the cluster also logs the elements that do not fit
                 limit = min(max(2 * sent, 2 if blocked else limit), _MAX_BATCH)

@@ -74,14 +74,6 @@ class OwnersWatch(Watch[list[Holder | None]]):
         before, self._reported = self._reported, [(each.token, each.value) if each else None for each in self._owners]
         return [] if before == self._reported else [list(self._owners)]
 
-    async def _read(self, calls: Calls) -> Json:
-        try:
-            return await super()._read(calls)
-        except Refused as refusal:  # an older node knows no prefix, but can send the changes of all elections
-            if refusal.reason != "INVALID" or not self._query.pop("prefix", ""):
-                raise
-            return {}
-
     async def _list(self, calls: Calls) -> None:
         await self._shards.check_limit(calls)
         self._owners, self._terms = [None] * self._shards.n, [0] * self._shards.n
