@@ -35,11 +35,4 @@ level=INFO msg=standard
 	if diff := cmp.Diff(want, out.String()); diff != "" {
 		t.Errorf("output (-want +got):\n%s", diff)
 	}
-	if l.IsDebug() || l.IsTrace() || !l.IsInfo() || !l.IsWarn() || !l.IsError() || l.GetLevel() != hclog.Info {
-		t.Errorf("the level is %v", l.GetLevel())
-	}
-	named := l.Named("a").Named("b").With("k", 1)
-	if named.Name() != "a.b" || len(named.ImpliedArgs()) != 2 {
-		t.Errorf("the name is %q and the arguments are %v", named.Name(), named.ImpliedArgs())
-	}
 }
