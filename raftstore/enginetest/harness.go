@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 
@@ -274,10 +275,7 @@ func (h *harness) pause(ctx context.Context) {
 	if h.bubble {
 		d = 20 * time.Millisecond
 	}
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
+	sleep.For(ctx, d)
 }
 
 // rounds returns how many times a test repeats its scenario. Tests in real time use fewer rounds.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 
@@ -88,7 +89,7 @@ func (e *Engine) whenDemoted(ctx context.Context, resign func(error)) (stop func
 	led, _ := e.leadsEtcd()
 	var polling sync.WaitGroup
 	polling.Go(func() {
-		for demoted := false; ctx.Err() == nil; sleep(ctx, demotionInterval) {
+		for demoted := false; ctx.Err() == nil; sleep.For(ctx, demotionInterval) {
 			leads, _ := e.leadsEtcd()
 			if demoted && !leads {
 				resign(errDemoted)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"coordd.dev/internal/platform/sleep"
 )
 
 // A slowLease answers each renewal after a delay.
@@ -18,7 +20,7 @@ type slowLease struct {
 }
 
 func (s slowLease) KeepAliveOnce(ctx context.Context, _ clientv3.LeaseID) (*clientv3.LeaseKeepAliveResponse, error) {
-	sleep(ctx, s.delay)
+	sleep.For(ctx, s.delay)
 	return &clientv3.LeaseKeepAliveResponse{}, ctx.Err()
 }
 

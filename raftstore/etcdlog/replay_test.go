@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog/etcdtest"
@@ -25,7 +26,7 @@ type replayingMember struct {
 func (replayingMember) Failed() <-chan struct{} { return nil }
 
 func (m replayingMember) Grant(ctx context.Context, ttl int64) (*clientv3.LeaseGrantResponse, error) {
-	sleep(ctx, time.Until(m.until))
+	sleep.For(ctx, time.Until(m.until))
 	return &clientv3.LeaseGrantResponse{ID: 1, TTL: ttl}, ctx.Err()
 }
 

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog/etcderr"
 )
@@ -53,14 +54,7 @@ func (e *Engine) retry(ctx context.Context, attempt func(context.Context) error)
 	}
 }
 
-func waitToRetry(ctx context.Context) { sleep(ctx, retryDelay) }
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
+func waitToRetry(ctx context.Context) { sleep.For(ctx, retryDelay) }
 
 // A txn is a transaction that commit may send several times. Its responses must show whether an earlier
 // attempt was committed.

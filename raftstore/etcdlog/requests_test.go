@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog/etcdtest"
 )
@@ -56,7 +57,7 @@ func TestRetryOutlastsSlowEtcd(t *testing.T) {
 		attempts := func(latency time.Duration) (n int) {
 			err := e.retry(t.Context(), func(ctx context.Context) error {
 				n++
-				sleep(ctx, latency)
+				sleep.For(ctx, latency)
 				return ctx.Err()
 			})
 			if err != nil {

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 
@@ -61,7 +62,7 @@ func (e *Engine) updateStats(ctx context.Context) {
 		}
 		m, interval := *e.measurement.Load(), requestTimeout
 		m.at, m.written = time.Now(), e.tracker.written.Load()
-		sleep(ctx, delay)
+		sleep.For(ctx, delay)
 		if e.measure(ctx, &m, &history) == nil { // after an error, Trouble returns the reason
 			interval = statsEvery
 			e.measurement.Store(&m)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"coordd.dev/internal/platform/sleep"
 )
 
 // A follower normally detects a failed leader after hearing nothing from it for Config.HeartbeatTimeout. If
@@ -16,7 +18,7 @@ import (
 //
 // raft's own pre-vote cannot establish that majority, because a node rejects pre-votes as long as it knows a
 // leader. Instead, a follower asks the others for consent by sending a pre-vote for term 0, which raft itself
-// never uses. Older nodes reject this request, in which case the election starts after the usual timeout.
+// never uses.
 //
 // A false alarm could depose a healthy leader, but it is still safe: the election is the same as after a
 // leadership transfer, and voters check the candidate's log. An alarm requires a majority of the voters to
@@ -99,9 +101,7 @@ func (e *Engine) refusesConnections(ctx context.Context, address raft.ServerAddr
 		case errors.Is(err, syscall.ECONNREFUSED):
 			return true
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !sleep.For(ctx, pause) {
 			return false
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 
@@ -133,9 +134,7 @@ func (e *Engine) handOverWhenFull(ctx context.Context) {
 		case !errors.Is(err, raftstore.ErrNotLeader):
 			e.cfg.Logger.Warn("the disk is almost full and no other node can take over: free up space", "err", err)
 		}
-		select {
-		case <-time.After(handOverInterval):
-		case <-ctx.Done():
+		if !sleep.For(ctx, handOverInterval) {
 			return
 		}
 	}

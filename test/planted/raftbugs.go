@@ -173,7 +173,7 @@ func leaderBugs() []bug {
 			{dir + "election.go", "		return errNoVote\n", ""},
 		}},
 		{"raft-exiting", "a follower believes that the leader lives because its process has not quite ended", tests + "TestLeaderProcessEnds", []edit{{
-			dir + "failover.go", "		case <-time.After(pause):\n", "		case <-time.After(maxProbeTime):\n",
+			dir + "failover.go", "sleep.For(ctx, pause)", "sleep.For(ctx, maxProbeTime)",
 		}}},
 		{"raft-old-alarm", "a node helps to depose a leader because it could not reach it long ago", tests + "TestOldAlarmDoesNotCount", []edit{{
 			dir + "failover.go", " || time.Since(dead.found) > maxAlarmAge {", " {",
