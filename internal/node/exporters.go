@@ -22,7 +22,8 @@ import (
 )
 
 // This file selects exporters based on OpenTelemetry's environment variables. It does not use the autoexport
-// library, which does not support lists, uppercase values or OTEL_SDK_DISABLED.
+// library, which exports to localhost by default, opens its own port for the value prometheus, and does not support
+// lists, uppercase values or OTEL_SDK_DISABLED.
 
 var errUnknownExporter = errors.New("coordd supports only the otlp and console exporters")
 
