@@ -103,24 +103,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		return err
 	}
 	m := &s.m
-	first := magic3
-	switch {
-	case m.version >= core.VersionOfExactRetries:
-		first = magic10
-	case m.version >= core.VersionOfQuotas:
-		first = magic9
-	case m.version >= core.VersionOfKeys:
-		first = magic8
-	case m.version >= core.VersionOfLimiters:
-		first = magic7
-	case m.version >= core.VersionOfSources:
-		first = magic6
-	case m.version > core.FirstVersion:
-		first = magic5
-	case m.hasRestoreState():
-		first = magic4
-	}
-	if _, err := buf.WriteString(first); err != nil {
+	if _, err := buf.WriteString(m.magic()); err != nil {
 		return out.n, fmt.Errorf("write snapshot: %w", err)
 	}
 	err := errors.Join(
@@ -140,6 +123,27 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		return out.n, fmt.Errorf("write snapshot: %w", err)
 	}
 	return out.n, nil
+}
+
+// magic returns the first line of a snapshot, which names the format of the version in use.
+func (m *Machine) magic() string {
+	switch {
+	case m.version >= core.VersionOfExactRetries:
+		return magic10
+	case m.version >= core.VersionOfQuotas:
+		return magic9
+	case m.version >= core.VersionOfKeys:
+		return magic8
+	case m.version >= core.VersionOfLimiters:
+		return magic7
+	case m.version >= core.VersionOfSources:
+		return magic6
+	case m.version > core.FirstVersion:
+		return magic5
+	case m.hasRestoreState():
+		return magic4
+	}
+	return magic3
 }
 
 // saveVersion emits the version if the format includes it.
