@@ -61,7 +61,7 @@ func backlogBugs() []bug {
 			dir + "restore.go", "	from.channels.SetClusterLimit(m.channels.ClusterLimit())\n", "",
 		}}},
 		{"backlog-too-early", "version 11 accepts a capacity that older nodes reject", tests + "TestVersionsOfJobs", []edit{{
-			dir + "version.go", "m.version >= core.VersionOfBacklogs {", "m.version >= core.VersionOfBacklogs-1 {",
+			dir + "replay.go", "m.version >= core.VersionOfBacklogs {", "m.version >= core.VersionOfBacklogs-1 {",
 		}}},
 	}
 }

@@ -1,8 +1,6 @@
 package machine
 
 import (
-	"strings"
-
 	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/quota"
@@ -18,14 +16,6 @@ const (
 	recordBytes = 1 << 10  // cost of an object, a session or a call
 	skipBytes   = 64       // cost of skipping another client's session
 )
-
-// DeleteObjects deletes the next batch of objects that have From's kind and whose names begin with Prefix. It skips
-// objects that are in use. It can delete more than its preview counted, so DeleteListed replaces it as of
-// core.VersionOfExactCleanup.
-type DeleteObjects struct {
-	From   core.Object // the object to start at; its name must not sort before Prefix
-	Prefix string
-}
 
 // RevokeSessions revokes the next batch of a client's sessions, including key sessions. Sessions with no holds and no
 // unfinished tasks end immediately. If Now is set, all of them do.
@@ -56,8 +46,6 @@ type RemoveJob struct {
 	ID   channel.ElementID
 }
 
-func (*DeleteObjects) command() {}
-
 func (*RevokeSessions) command() {}
 
 func (*Purge) command() {}
@@ -72,32 +60,6 @@ type StepResult struct {
 	Removed int64   // objects, sessions or elements that were removed
 	Left    int64   // objects that are in use, or sessions that were only asked to release their holds
 	Next    Command // the next step; nil after the last one
-}
-
-func (m *Machine) deleteObjects(c *DeleteObjects) (r StepResult) {
-	if m.version < core.VersionOfQuotas || !c.From.Kind.Stored() {
-		return r
-	}
-	objects, work := m.objects(c.From.Kind), int64(0)
-	for on, ok := objects.First(c.From); ok && strings.HasPrefix(on.Name, c.Prefix); on, ok = objects.First(on.Next()) {
-		if work >= stepBytes {
-			return StepResult{r.Removed, r.Left, &DeleteObjects{on, c.Prefix}}
-		}
-		if work += recordBytes; m.inUse(on) {
-			r.Left++
-			continue
-		}
-		if on.Kind == core.Channel { // purging a large channel takes several steps
-			_, bytes := m.purgeElements(&Purge{Name: on.Name, Last: m.channels.LastElement(on)})
-			if work += bytes; m.Traits(on).Held > 0 {
-				return StepResult{r.Removed, r.Left, &DeleteObjects{on, c.Prefix}}
-			}
-		}
-		work += m.deleteWork(on)
-		m.remove(core.ID{}, on)
-		r.Removed++
-	}
-	return r
 }
 
 // inUse reports whether an object cannot be deleted now (rule E9).

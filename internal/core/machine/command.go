@@ -69,11 +69,6 @@ type RevokeHold struct {
 // ignored.
 type EndPlaces struct{ Sessions []core.SessionID }
 
-// Sessions lists all live sessions except those that represent Redis keys. The command is expensive
-// because it scans every hold and waiter. Only releases up to 0.2.0 propose it. View.Sessions returns
-// the same list without blocking the log.
-type Sessions struct{}
-
 // Open opens a session without a stream (rule B6).
 type Open struct {
 	Secret   Secret
@@ -152,8 +147,6 @@ func (*Revoke) command() {}
 func (*RevokeHold) command() {}
 
 func (*EndPlaces) command() {}
-
-func (*Sessions) command() {}
 
 func (*Open) command() {}
 

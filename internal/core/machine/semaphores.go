@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"slices"
 	"strings"
 
 	"coordd.dev/internal/core"
@@ -26,20 +25,6 @@ func (m *Machine) assignSlots(id core.ID, arms []core.Arm) {
 		if isSemaphore(a) && a.N <= left {
 			m.locks.AssignSlots(id, a)
 			left -= a.N
-		}
-	}
-}
-
-// assignAllSlots runs when the cluster upgrades to core.VersionOfSlots. It assigns a slot number to
-// every semaphore permit that is already held, and notifies the holders.
-func (m *Machine) assignAllSlots() {
-	for id, h := range m.sessions.Holds() {
-		if !slices.ContainsFunc(h.Arms, isSemaphore) {
-			continue
-		}
-		m.assignSlots(id, h.Arms)
-		if h.DelayedUntil == 0 {
-			m.emitHold(id, h)
 		}
 	}
 }

@@ -125,27 +125,6 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	return out.n, nil
 }
 
-// magic returns the first line of a snapshot, which names the format of the version in use.
-func (m *Machine) magic() string {
-	switch {
-	case m.version >= core.VersionOfExactRetries:
-		return magic10
-	case m.version >= core.VersionOfQuotas:
-		return magic9
-	case m.version >= core.VersionOfKeys:
-		return magic8
-	case m.version >= core.VersionOfLimiters:
-		return magic7
-	case m.version >= core.VersionOfSources:
-		return magic6
-	case m.version > core.FirstVersion:
-		return magic5
-	case m.hasRestoreState():
-		return magic4
-	}
-	return magic3
-}
-
 // saveVersion emits the version if the format includes it.
 func (m *Machine) saveVersion(emit func([]byte) error) error {
 	if m.version == core.FirstVersion {
