@@ -264,16 +264,3 @@ func (t *Table) BufferedDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] 
 		}
 	}
 }
-
-// AsideDeadLetters yields the dead letters that are set aside in a channel, oldest first. The table
-// must not be modified during iteration.
-func (t *Table) AsideDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
-	return func(yield func(*core.DeadLetter) bool) {
-		c, _ := t.channels.Get(obj)
-		for at, w := range t.withheld.Scan(withheldKey{channel: c.number, until: core.Never}) {
-			if at.channel != c.number || !yield(w.dead) {
-				return
-			}
-		}
-	}
-}

@@ -25,20 +25,9 @@ func (t *Table) LastElement(obj core.Object) ElementID {
 // skipsPerElement is the number of elements that Purge can skip in the time that it takes to delete one.
 const skipsPerElement = 64
 
-// Purge deletes a channel's elements with IDs up to and including last, and returns their count and
-// total size. It skips elements that are held by receivers. If onlyDelayed is set, it deletes only
-// delayed elements. It stops once it has freed maxBytes bytes, counting each element as its length
-// plus Overhead and any dead-letter metadata.
-//
-// Each call has to skip the same elements again. From core.VersionOfBacklogs, a call that skips many also deletes
-// more than maxBytes, so that the total time of a purge stays linear.
-func (t *Table) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
-	return t.PurgeExcept(obj, last, nil, onlyDelayed, maxBytes)
-}
-
 // HeldElements returns the send numbers of the elements that receivers currently hold, in ascending
 // order. A receiver might return its element to the buffer while a purge is in progress. To keep such
-// elements from being deleted, pass the result to PurgeExcept.
+// elements from being deleted, pass the result to Purge.
 func (t *Table) HeldElements(obj core.Object) (numbers []uint64) {
 	c, _ := t.channels.Get(obj)
 	for key, d := range t.deliveries.From(deliveryKey{channel: c.number}) {
@@ -51,9 +40,15 @@ func (t *Table) HeldElements(obj core.Object) (numbers []uint64) {
 	return numbers
 }
 
-// PurgeExcept is like Purge, but also skips the elements in keep, which must come from an earlier call
-// to HeldElements.
-func (t *Table) PurgeExcept(obj core.Object, last ElementID, keep []uint64, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
+// Purge deletes a channel's elements with IDs up to and including last, and returns their count and
+// total size. It skips elements that are held by receivers, and those in keep, which must come from
+// an earlier call to HeldElements. If onlyDelayed is set, it deletes only delayed elements. It stops
+// once it has freed maxBytes bytes, counting each element as its length plus Overhead and any
+// dead-letter metadata.
+//
+// Each call has to skip the same elements again. From core.VersionOfBacklogs, a call that skips many also deletes
+// more than maxBytes, so that the total time of a purge stays linear.
+func (t *Table) Purge(obj core.Object, last ElementID, keep []uint64, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
 	c, ok := t.channels.Get(obj)
 	if !ok || c.number != last.Channel {
 		return 0, 0

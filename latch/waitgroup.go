@@ -356,17 +356,6 @@ func (g *Groups) BalancesOf(s core.SessionID) map[core.Object]int64 {
 	return tasks
 }
 
-// Balances yields a group's balances, oldest first. There may be up to MaxGroups of them.
-func (g *Groups) Balances(group core.Object) iter.Seq2[core.SessionID, int64] {
-	return func(yield func(core.SessionID, int64) bool) {
-		for key, b := range g.balances.From(balanceKey{group: group}) {
-			if key.group != group || !yield(b.session, b.n) {
-				return
-			}
-		}
-	}
-}
-
 // First returns the first stored group whose name sorts at or after from. A group is stored if its
 // counter is positive or it is marked as "cut short".
 func (g *Groups) First(from core.Object) (core.Object, bool) {

@@ -129,7 +129,7 @@ func (m *Machine) purge(c *Purge) (r StepResult) {
 
 func (m *Machine) purgeElements(c *Purge) (n, bytes int64) {
 	on := channel.Named(c.Name)
-	if n, bytes = m.channels.PurgeExcept(on, c.Last, c.Keep, c.OnlyDelayed, stepBytes); n > 0 {
+	if n, bytes = m.channels.Purge(on, c.Last, c.Keep, c.OnlyDelayed, stepBytes); n > 0 {
 		m.channelChanged(on, false)
 	}
 	return n, bytes
