@@ -50,8 +50,11 @@ func (m Manual) writePage(cmd *cobra.Command, dir string) error {
 	if err := doc.GenMan(cmd, header, &page); err != nil {
 		return err
 	}
-	// cobra/doc always prints a date, but the pages must be the same in every build.
-	text := strings.NewReplacer(`"Jan 0001"`, `""`, ".SH NAME\n", preamble+".SH NAME\n").Replace(page.String())
+	text := strings.NewReplacer(
+		`"Jan 0001"`, `""`, // cobra/doc always prints a date, but the pages must be the same in every build
+		".SH NAME\n", preamble+".SH NAME\n",
+		"\n\t", "\n.in +7n\n", // it puts a tab before a flag's help text, which roff would join to the flag's line
+	).Replace(page.String())
 	name := strings.ReplaceAll(cmd.CommandPath(), " ", "-") + "." + m.Section
 	return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644)
 }

@@ -16,7 +16,7 @@ func testCommand() *cobra.Command {
 	run := func(*cobra.Command, []string) {}
 	root := &cobra.Command{
 		Use: "tool NAME*\n  tool --list KIND*", Short: "Do *all* things", Run: run, DisableFlagsInUseLine: true,
-		Long:    "First paragraph:\n\n  .hidden   a file\n    \\n        a 'newline'\n\n# Not <b>markup</b>: *a* _b_ `c` [d](e) &amp; \\f\n- g\n1. h",
+		Long:    "First paragraph:\n\n  .hidden   a file\n    \\n        a 'newline'\n\n# Not <b>markup</b>: *a* _b_ `c` [d](e) &amp; \\f\n- g\n1. h\n\n\ti | j",
 		Example: "  tool x",
 	}
 	root.Flags().DurationP("wait", "w", 5e9, "give up after this `time`, or <never>")
@@ -40,7 +40,8 @@ func TestPage(t *testing.T) {
 		`.TH "TOOL" "1" "" "tool v1" "coordd manual"` + "\n", // without a date
 		".char - \\-\n",
 		".SH COMMANDS\n.TP\n\\fBsub\\fP\nDo a part\n",
-		".TP\n\\fB-w\\fP, \\fB--wait\\fP=time\ngive up after this time, or <never> (default 5s)\n",
+		".SH OPTIONS\n\\fB-h\\fP, \\fB--help\\fP[=true|false]\n.in +7n\nhelp for tool\n",
+		"\\fB-w\\fP, \\fB--wait\\fP=time\n.in +7n\ngive up after this time, or <never> (default 5s)\n",
 		".SH SEE ALSO\n\\fBtool-sub(1)\\fP\n",
 	} {
 		if !strings.Contains(string(got), want) {

@@ -11,7 +11,7 @@ import (
 
 var (
 	markup       = regexp.MustCompile("[-\\\\`*_[#+.:|&<>]")
-	indentedText = regexp.MustCompile(`(?m)(^[ \t].*\n)+`)
+	indentedText = regexp.MustCompile(`(?m)(^ .*\n)+`)
 )
 
 // toMarkdown rewrites the help text of cmd and of its own flags, so that cobra/doc prints it as --help does.
@@ -25,7 +25,7 @@ func toMarkdown(cmd *cobra.Command) {
 	}
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() {
-			cmd.Long += "**" + sub.Name() + "**" + definition(sub.Short) + "\n\n"
+			cmd.Long += "**" + sub.Name() + "**\n: " + escape(sub.Short) + "\n\n"
 		}
 	}
 	cmd.InitDefaultHelpFlag()
@@ -39,13 +39,13 @@ func describeFlag(f *pflag.Flag) {
 	one.AddFlag(f)
 	_, usage, _ := strings.Cut(strings.TrimSpace(one.FlagUsages()), "   ")
 	value, _ := pflag.UnquoteUsage(f)
-	f.DefValue, f.Usage = cmp.Or(value, "true|false"), definition(strings.TrimSpace(usage))
+	f.DefValue, f.Usage = cmp.Or(value, "true|false"), escape(strings.TrimSpace(usage))
 }
 
 // paragraphs converts plain text to Markdown. Indented lines become code blocks.
 func paragraphs(text string) string {
 	var out strings.Builder
-	text += "\n"
+	text = strings.ReplaceAll(text, "\t", "    ") + "\n"
 	end := 0
 	for _, block := range indentedText.FindAllStringIndex(text, -1) {
 		out.WriteString(escape(text[end:block[0]]) + "\n```\n" + text[block[0]:block[1]] + "```\n")
@@ -53,8 +53,5 @@ func paragraphs(text string) string {
 	}
 	return out.String() + escape(text[end:])
 }
-
-// definition returns the Markdown that indents text below the preceding line.
-func definition(text string) string { return "\n: " + escape(text) }
 
 func escape(text string) string { return markup.ReplaceAllString(text, `\$0`) }
