@@ -3,13 +3,10 @@ package client
 import (
 	"errors"
 	"fmt"
-	"io"
 	"testing"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/apierror"
 )
 
@@ -25,8 +22,8 @@ func TestReasonsRoundTrip(t *testing.T) {
 		coordv1.Reason_REASON_OVERLOADED:      ErrUnavailable,
 		coordv1.Reason_REASON_STOPPING:        ErrUnavailable,
 		coordv1.Reason_REASON_NOT_FOUND:       ErrNotFound,
-		coordv1.Reason_REASON_OLD_EPOCH:       nil, // no user of the client gets it
-		coordv1.Reason_REASON_GAP:             nil,
+		coordv1.Reason_REASON_OLD_EPOCH:       ErrUnavailable,
+		coordv1.Reason_REASON_GAP:             ErrUnavailable,
 		coordv1.Reason_REASON_BUSY:            ErrBusy,
 		coordv1.Reason_REASON_MISMATCH:        ErrMismatch,
 		coordv1.Reason_REASON_RESTORED:        ErrRestoring,
@@ -50,39 +47,16 @@ func TestReasonsRoundTrip(t *testing.T) {
 			t.Errorf("%v has no exported error", reason)
 		}
 		err := apierror.New(reason, "open session", "no leader", "retry", map[string]string{"leader": "n2:7600"})
-		r := newCallError(fmt.Errorf("wrapped: %w", err))
-		if r.reason != reason || r.leader() != "n2:7600" || want != nil && !errors.Is(r, want) ||
+		r := rpcerror.Decode(fmt.Errorf("wrapped: %w", err))
+		if r.Reason != reason || r.Metadata["leader"] != "n2:7600" || want != nil && !errors.Is(r, want) ||
 			errors.Is(want, ErrUnavailable) && !errors.Is(r, ErrUnavailable) {
-			t.Errorf("the client read reason %v as %v (%v)", reason, r.reason, r)
+			t.Errorf("the client read reason %v as %v (%v)", reason, r.Reason, r)
 		}
-		if _, over := r.sessionOver(); over != errors.Is(r, ErrLost) {
+		if rpcerror.ClassOf(reason).Scope == 0 {
+			t.Errorf("%v has no class", reason)
+		}
+		if _, over := sessionOver(r); over != errors.Is(r, ErrLost) {
 			t.Errorf("%v: sessionOver returned %v", reason, over)
 		}
-	}
-	r := newCallError(errors.New("connection reset"))
-	if r.reason != 0 || !r.isLinkFault() {
-		t.Errorf("an error of the network is not a link fault: %+v", r)
-	}
-}
-
-// If gRPC ends one stream for a reason of its own, the connection stays open for the others.
-func TestLinkAndStreamFaults(t *testing.T) {
-	for code, want := range map[codes.Code]bool{
-		codes.Unavailable:       true,
-		codes.DeadlineExceeded:  true,
-		codes.Canceled:          true, // the link was closed
-		codes.Unknown:           true,
-		codes.Unimplemented:     true,
-		codes.Internal:          false, // cannot be encoded
-		codes.ResourceExhausted: false, // too large
-		codes.InvalidArgument:   false,
-	} {
-		r := newCallError(status.Error(code, "x"))
-		if r.isLinkFault() != want || r.isStreamFault() == want {
-			t.Errorf("%v: link fault %v, stream fault %v", code, r.isLinkFault(), r.isStreamFault())
-		}
-	}
-	if r := newCallError(io.EOF); !r.isLinkFault() {
-		t.Error("the end of a stream without a reason is not a link fault")
 	}
 }

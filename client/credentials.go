@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
@@ -68,19 +67,6 @@ func transportCredentials(conf *tls.Config) credentials.TransportCredentials {
 		return insecure.NewCredentials()
 	}
 	return credentials.NewTLS(conf)
-}
-
-// credentialsFault describes a token or certificate error. It returns "" for other errors.
-func credentialsFault(err error) string {
-	if r, ok := errors.AsType[*callError](err); ok && r.isAboutCredentials() {
-		return "authentication failed: " + r.Parts().Cause.Error()
-	}
-	if u, ok := errors.AsType[*unreachableError](err); ok {
-		if i := slices.IndexFunc(u.faults, endpointFault.isMisconfigured); i >= 0 {
-			return "no TLS connection to " + u.faults[i].addr + ": " + u.faults[i].fault.Error()
-		}
-	}
-	return ""
 }
 
 // noteCredentialsFault records err if it is a token or certificate error. Other errors do not erase the recorded

@@ -7,6 +7,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/retry"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // A loop applies the error policy to one long-running call, such as [Election.Run]. The call invokes
@@ -35,7 +36,7 @@ func (l *loop) retry(ctx context.Context, b *backOff, err error) error {
 		return contextEnded(ctx, l.op, nil)
 	case endedByClose(err): // the next attempt returns ErrClientClosed
 	case errors.Is(err, ErrLimit): // pause logs it, once for the whole connection
-	case errors.Is(retry.Classify(err), ErrUnavailable): // routine during a leader change; see outageLog
+	case errors.Is(rpcerror.Classify(err), ErrUnavailable): // routine during a leader change; see outageLog
 	case l.ShouldLog():
 		l.conn.network.logger.Warn("retrying after an error", "call", l.op, "err", err)
 	}
@@ -47,8 +48,8 @@ func (l *loop) retry(ctx context.Context, b *backOff, err error) error {
 // call then makes one more attempt without logging, even at startup, because the token has probably
 // been rotated since the request was sent.
 func (l *loop) mayReload(err error) bool {
-	r, ok := errors.AsType[*callError](err)
-	return ok && r.reason == coordv1.Reason_REASON_UNAUTHENTICATED && !l.reloaded.Swap(true)
+	r, ok := errors.AsType[*rpcerror.CallError](err)
+	return ok && r.Reason == coordv1.Reason_REASON_UNAUTHENTICATED && !l.reloaded.Swap(true)
 }
 
 // do calls attempt until it succeeds or the policy ends the call.

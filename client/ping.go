@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // Ping checks that the client can use the cluster. Use it in readiness probes. It succeeds only if a
@@ -62,7 +62,7 @@ func (c *conn) ping(ctx context.Context) error {
 	c.pool.refresh()
 	for retried := false; ; {
 		via, err := c.pool.awaitRoute(ctx)
-		if u, ok := errors.AsType[*unreachableError](err); ok && u.answered { // the error might predate this ping
+		if errors.Is(err, ErrNoLeader) { // the error might predate this ping
 			c.pool.refresh()
 			via, err = c.pool.awaitRoute(ctx)
 		}
@@ -74,10 +74,10 @@ func (c *conn) ping(ctx context.Context) error {
 		_, err = c.callRenew(attempt, via.link, via, pingRequest())
 		slow.Stop()
 		cancel()
-		switch r, ok := errors.AsType[*callError](err); {
-		case !ok, r.permanent():
+		switch r, ok := errors.AsType[*rpcerror.CallError](err); {
+		case !ok, r.IsPermanent():
 			return err
-		case status.Code(r.cause) == codes.Canceled && !via.isOpen() && ctx.Err() == nil:
+		case r.Code == codes.Canceled && !via.isOpen() && ctx.Err() == nil:
 		case retried:
 			return fmt.Errorf("%w: %w", ErrUnavailable, err)
 		default:

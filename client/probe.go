@@ -8,6 +8,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/rpc/retry"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // awaitLeaderTimeout is slightly longer than the server's AwaitLeader timeout.
@@ -162,12 +163,12 @@ func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err 
 	l.asked, l.checked, l.err, l.doubtful = time.Time{}, p.now, nil, false
 	t.unsure = t.unsure && l != t.link
 	if err != nil {
-		r := newCallError(err)
-		if l.err = r; r.reason == coordv1.Reason_REASON_UNSPECIFIED {
+		r := rpcerror.Decode(err)
+		if l.err = r; r.Reason == coordv1.Reason_REASON_UNSPECIFIED {
 			l.err = l.fault(err)
 		}
 		// Each call sends the current token, but only a new connection presents the current certificate.
-		badCertificate := r.reason == coordv1.Reason_REASON_UNAUTHENTICATED && p.network.hasCertificate()
+		badCertificate := r.Reason == coordv1.Reason_REASON_UNAUTHENTICATED && p.network.hasCertificate()
 		if dead || badCertificate || !l.isConnected() {
 			p.discard(l)
 		}

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // electionWait is how long the client waits for a new leader after losing contact with the old one. Only after this
@@ -66,8 +68,8 @@ func (p *pool) trackLeader() {
 // isUsable reports whether t's link leads to a node of the client's cluster that might serve calls.
 func (p *pool) isUsable(t *target) bool {
 	// An overloaded node, or one that is fetching the key for a token, is still better than none.
-	r, _ := errors.AsType[*callError](t.link.err)
-	busy := r != nil && (r.reason == coordv1.Reason_REASON_OVERLOADED || r.reason == coordv1.Reason_REASON_LIMIT)
+	r, _ := errors.AsType[*rpcerror.CallError](t.link.err)
+	busy := r != nil && (r.Reason == coordv1.Reason_REASON_OVERLOADED || r.Reason == coordv1.Reason_REASON_LIMIT)
 	return p.isOwn(t) && (t.link.err == nil || busy) && !p.silentFor(t.link, unresponsiveAfter)
 }
 
@@ -183,17 +185,17 @@ func (p *pool) openRoute(t *target) {
 
 // callFailed records that a call on l has failed. The route r is the one that the call used, or nil.
 // If the node cannot serve, r ends, so that all of its sessions and watches move together.
-func (p *pool) callFailed(l *link, r *route, e *callError) {
+func (p *pool) callFailed(l *link, r *route, e *rpcerror.CallError) {
 	p.update(func() {
-		if e.isLinkFault() {
-			p.setMembers(slices.Concat([]string{e.leader()}, e.members(), p.members)) // the node may not know all members
+		if isLinkFault(e) {
+			p.setMembers(slices.Concat([]string{e.Metadata[metaLeader]}, strings.Split(e.Metadata[metaNodes], ","), p.members)) // the node may not know all members
 		}
 		for _, t := range p.targets {
 			switch {
 			case t.link != l:
-			case e.isStreamFault(), e.isAboutCredentials():
+			case isStreamFault(e), isAboutCredentials(e):
 				t.due = true
-			case e.isLinkFault() && (r == nil || r.isOpen()):
+			case isLinkFault(e) && (r == nil || r.isOpen()):
 				t.rejected, t.unsure = p.now, t.unsure || r != nil
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // This file gives callers a route or a link, or explains why there is none.
@@ -117,10 +118,10 @@ func (p *pool) failSearch() {
 	}
 	var unverifiable error
 	for _, t := range p.targets {
-		switch r, ok := errors.AsType[*callError](t.link.err); {
+		switch r, ok := errors.AsType[*rpcerror.CallError](t.link.err); {
 		case ok && errors.Is(r, ErrForbidden):
 			err = cmp.Or(err, fmt.Errorf("%s: %w: %w", t.addr, ErrForbidden, r))
-		case ok && r.isUnverifiable():
+		case ok && r.IsKeyPending():
 			unverifiable = fmt.Errorf("%s: %w", t.addr, r)
 		}
 	}
@@ -183,14 +184,14 @@ func (p *pool) anyNode(ctx context.Context, f func(context.Context, *link) error
 			if err == nil {
 				return nil
 			}
-			r := newCallError(err)
-			if r.permanent() || ctx.Err() != nil {
+			r := rpcerror.Decode(err)
+			if r.IsPermanent() || ctx.Err() != nil {
 				return r
 			}
 			if errors.Is(l.fault(err), errSilentEndpoint) {
 				p.checkNetwork(l)
 			}
-			e.answered = e.answered || r.reason != coordv1.Reason_REASON_UNSPECIFIED
+			e.answered = e.answered || r.Reason != coordv1.Reason_REASON_UNSPECIFIED
 			e.faults = append(e.faults, endpointFault{l.addr, l.fault(err)})
 		}
 		switch {

@@ -7,6 +7,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // listPageSize is the maximum ListObjects page size.
@@ -101,7 +102,7 @@ func (o *shardObserver) list(ctx context.Context) error {
 	for more := true; more; more = req.GetPageToken() != "" {
 		page, err := coordv1.NewInspectServiceClient(o.route.link.cc).ListObjects(ctx, req)
 		if err != nil {
-			return newCallError(err)
+			return rpcerror.Decode(err)
 		}
 		for _, object := range page.GetObjects() {
 			set, shard, _ := core.ParseShardName(object.GetName())

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // watchTimeout is how long a watch can be silent before it is checked. Nodes send a heartbeat every five seconds.
@@ -127,18 +128,18 @@ func (w *watcher) run(ctx context.Context) error {
 			w.loop.reloaded.Store(false)
 			b.reset()
 		}
-		switch r, _ := errors.AsType[*callError](err); {
+		switch r, _ := errors.AsType[*rpcerror.CallError](err); {
 		case w.stopped:
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case r == nil:
-		case r.reason == coordv1.Reason_REASON_INVALID && w.revision > 0:
+		case r.Reason == coordv1.Reason_REASON_INVALID && w.revision > 0:
 			if err := w.onHistoryLost(); err != nil {
 				return err
 			}
 			continue
-		case r.reason == coordv1.Reason_REASON_WRONG_CLUSTER, errors.Is(r, io.EOF):
+		case r.Reason == coordv1.Reason_REASON_WRONG_CLUSTER, errors.Is(r, io.EOF):
 			err = ErrUnavailable // only this link is unusable; the leader search detects a wrong cluster
 		}
 		if !errors.Is(err, ErrForbidden) {
@@ -192,8 +193,8 @@ func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
 			w.timeout = silencePeriod
 		}
 	}
-	r := newCallError(err)
-	if ctx.Err() == nil && !r.permanent() {
+	r := rpcerror.Decode(err)
+	if ctx.Err() == nil && !r.IsPermanent() {
 		w.conn.pool.callFailed(via.link, via, r)
 	}
 	return received, r

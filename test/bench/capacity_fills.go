@@ -16,7 +16,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/rpc/retry"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // lowOnCapacity is part of every warning and rejection of the capacity guard.
@@ -99,7 +99,7 @@ func (s *fillStep) addOne(ctx context.Context, r *fillRun) error {
 		case err == nil:
 			s.added.Add(1)
 			return nil
-		case ctx.Err() != nil || isRejection(err) || !errors.Is(retry.Classify(err), retry.ErrUnavailable):
+		case ctx.Err() != nil || isRejection(err) || !errors.Is(rpcerror.Classify(err), rpcerror.ErrUnavailable):
 			return err
 		}
 	}
@@ -107,7 +107,7 @@ func (s *fillStep) addOne(ctx context.Context, r *fillRun) error {
 
 // isRejection reports whether a call has reached the cluster's capacity or one of the client's limits.
 func isRejection(err error) bool {
-	return strings.Contains(err.Error(), lowOnCapacity) || errors.Is(retry.Classify(err), client.ErrLimit)
+	return strings.Contains(err.Error(), lowOnCapacity) || errors.Is(rpcerror.Classify(err), client.ErrLimit)
 }
 
 // openSession uses large metadata, because the session quota would otherwise be reached first.

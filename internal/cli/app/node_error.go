@@ -27,11 +27,6 @@ func CallError(action, targets string, err error) *Failure {
 	f := &Failure{Action: action, Code: ExitFailed, Err: err}
 	f.Reason, f.Hint = Explain(rpcerror.FromStatus(err))
 	switch ReasonOf(err) {
-	case coordv1.Reason_REASON_INVALID, coordv1.Reason_REASON_NOT_YOURS, coordv1.Reason_REASON_LIMIT,
-		coordv1.Reason_REASON_OLD_EPOCH, coordv1.Reason_REASON_GAP, coordv1.Reason_REASON_MISMATCH, coordv1.Reason_REASON_CALL_OVER,
-		coordv1.Reason_REASON_CLOSED, coordv1.Reason_REASON_DEADLOCK, coordv1.Reason_REASON_UNAUTHENTICATED,
-		coordv1.Reason_REASON_FORBIDDEN, coordv1.Reason_REASON_UNFIT, coordv1.Reason_REASON_WRONG_CLUSTER:
-		f.Code = ExitRefused
 	case coordv1.Reason_REASON_BUSY:
 		f.Code = ExitHeld
 	case coordv1.Reason_REASON_TIMED_OUT:
@@ -46,6 +41,8 @@ func CallError(action, targets string, err error) *Failure {
 	case coordv1.Reason_REASON_CUT_SHORT:
 	case coordv1.Reason_REASON_UNSPECIFIED:
 		f.explainTransport(targets)
+	default:
+		f.Code = ExitRefused
 	}
 	return f
 }
@@ -123,12 +120,10 @@ func transportReason(message string) string {
 }
 
 // MayHaveHappened reports whether a failed call might have taken effect. It returns false only if the
-// call never reached a node or was definitely rejected. NO_LEADER and STOPPING are not definite
-// rejections: a node can return these errors partway through an idempotent call.
+// call never reached a node or was definitely rejected.
 func MayHaveHappened(err error) bool {
 	if reason := ReasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
-		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME || reason == coordv1.Reason_REASON_NO_LEADER ||
-			reason == coordv1.Reason_REASON_STOPPING
+		return rpcerror.ClassOf(reason).MayHaveHappened
 	}
 	switch s, fromGRPC := status.FromError(err); s.Code() {
 	case codes.Unavailable:
@@ -138,12 +133,6 @@ func MayHaveHappened(err error) bool {
 	default:
 		return false
 	}
-}
-
-// isKeyPending reports whether a node could not verify the token because it has not fetched the issuer's
-// key yet. Such a call has had no effect.
-func isKeyPending(err error) bool {
-	return status.Code(err) == codes.Unavailable && ReasonOf(err) == coordv1.Reason_REASON_OVERLOADED
 }
 
 // ErrorRank scores how informative err is. When several nodes fail, callers use the score to choose
@@ -164,21 +153,11 @@ func ErrorRank(err error) int {
 
 // AnotherNodeMayHelp reports whether a failed call might succeed on another node.
 func AnotherNodeMayHelp(err error) bool {
-	if errors.Is(err, ErrNotMember) {
-		return true
-	}
-	switch ReasonOf(err) {
-	case coordv1.Reason_REASON_NO_LEADER, coordv1.Reason_REASON_STOPPING, coordv1.Reason_REASON_OVERLOADED,
-		coordv1.Reason_REASON_RESTORED, coordv1.Reason_REASON_WRONG_CLUSTER:
-		return true
-	default:
-		code := status.Code(err)
-		return code == codes.Unavailable || code == codes.DeadlineExceeded
-	}
+	scope, code := rpcerror.ClassOf(ReasonOf(err)).Scope, status.Code(err)
+	return scope == rpcerror.NodeBusy || scope == rpcerror.NodeUnusable ||
+		code == codes.Unavailable || code == codes.DeadlineExceeded || errors.Is(err, ErrNotMember)
 }
 
 // ReasonOf returns the reason why coordd rejected a call. If the error is not a rejection from coordd,
 // it returns REASON_UNSPECIFIED.
-func ReasonOf(err error) coordv1.Reason {
-	return coordv1.Reason(coordv1.Reason_value["REASON_"+rpcerror.Info(err).GetReason()])
-}
+func ReasonOf(err error) coordv1.Reason { return rpcerror.ReasonOf(err) }

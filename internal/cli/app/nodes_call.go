@@ -13,6 +13,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // retryInterval is how long [Nodes.Retry] waits before trying the nodes again.
@@ -54,7 +55,7 @@ func (n *Nodes) Stream(ctx context.Context, action string, f func(context.Contex
 		try := &Attempt{left: len(n.targets)}
 		err := n.tryEach(ctx, action, try, f)
 		fail, ok := errors.AsType[*Failure](err)
-		if !ok || !isKeyPending(fail.Err) || fail.MaybeDone || try.Final {
+		if !ok || !rpcerror.Decode(fail.Err).IsKeyPending() || fail.MaybeDone || try.Final {
 			return err
 		}
 		// Retry only if there is enough time for another full round, because a timeout would make the outcome unknown.

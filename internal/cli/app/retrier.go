@@ -57,7 +57,7 @@ func (r *Retrier) Retry(ctx context.Context, log io.Writer, action string, err e
 // IsOutage reports whether err means that the cluster was unavailable or did not respond in time.
 func IsOutage(err error) bool { return errors.Is(classify(err), client.ErrUnavailable) }
 
-// classify is like [retry.Classify], but also understands coordctl's own errors.
+// classify is like [rpcerror.Classify], but also understands coordctl's own errors.
 func classify(err error) error {
 	if f, ok := errors.AsType[*Failure](err); ok {
 		err = f.Err
@@ -65,7 +65,7 @@ func classify(err error) error {
 	if errors.Is(err, ErrNoAnswer) || errors.Is(err, io.EOF) { // a proxy may end a stream without an error
 		return client.ErrUnavailable
 	}
-	return retry.Classify(err)
+	return rpcerror.Classify(err)
 }
 
 func printRetry(log io.Writer, action string, err error) {

@@ -23,7 +23,7 @@ func errorNamed(t *testing.T, name string) error {
 	case "UNREACHABLE":
 		return status.Error(codes.Unavailable, "connection refused")
 	case "CLIENT_CLOSED":
-		return errors.Join(ErrUnknown, ErrClientClosed)
+		return errors.Join(rpcerror.ErrUnknown, rpcerror.ErrClientClosed)
 	}
 	st, err := status.New(codes.Unavailable, name).WithDetails(&errdetails.ErrorInfo{Domain: rpcerror.Domain, Reason: name})
 	if err != nil {
@@ -63,17 +63,17 @@ func TestPolicyVectors(t *testing.T) {
 }
 
 func TestReplacedClusterStopsAnEstablishedCall(t *testing.T) {
-	if got := Decide(ErrClusterReplaced, true); got != Stop || !errors.Is(ErrClusterReplaced, ErrWrongCluster) {
+	if got := Decide(ErrClusterReplaced, true); got != Stop || !errors.Is(ErrClusterReplaced, rpcerror.ErrWrongCluster) {
 		t.Errorf("got %s for %v, want stop for a wrong cluster", got, ErrClusterReplaced)
 	}
 }
 
 func TestParkingEstablishesACall(t *testing.T) {
 	var c Call
-	if c.Survives(ErrForbidden) {
+	if c.Survives(rpcerror.ErrForbidden) {
 		t.Error("a call that is starting up survives ErrForbidden")
 	}
-	if !c.Survives(AfterParking(ErrForbidden)) || !c.Survives(ErrForbidden) {
+	if !c.Survives(AfterParking(rpcerror.ErrForbidden)) || !c.Survives(rpcerror.ErrForbidden) {
 		t.Error("a call that was parked does not survive ErrForbidden")
 	}
 }

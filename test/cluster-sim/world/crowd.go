@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/rpc/retry"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/test/cluster-sim/oracle"
 )
 
@@ -119,7 +119,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-func isRejection(err error) bool { return errors.Is(retry.Classify(err), client.ErrLimit) }
+func isRejection(err error) bool { return errors.Is(rpcerror.Classify(err), client.ErrLimit) }
 
 // dialCrowd returns a Go client of the crowd, or nil if ctx is cancelled first.
 func (w *world) dialCrowd(ctx context.Context) *client.Client {
