@@ -56,6 +56,6 @@ func (h *hold) warnIfHung(ctx context.Context) (stop func()) {
 }
 
 func (s *session) logHung(ctx context.Context, ref Ref) {
-	s.cfg.network.logger.Warn("function is still running after its context was cancelled; pass the context to every blocking call",
+	s.cfg.network.Logger.Warn("function is still running after its context was cancelled; pass the context to every blocking call",
 		"object", ref.String(), "after", hungAfter, "cause", context.Cause(ctx))
 }

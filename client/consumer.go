@@ -38,7 +38,7 @@ func (s *consumer[T]) serve() {
 			b.reset()
 			s.run(job)
 		case errors.Is(err, errUndecodableIsDead), errors.Is(err, errUndecodableIsBack):
-			s.session.cfg.network.logger.Warn("job cannot be decoded", "err", err)
+			s.session.cfg.network.Logger.Warn("job cannot be decoded", "err", err)
 			if errors.Is(err, errUndecodableIsBack) {
 				s.pace.failed(1) // the attempt number is unknown
 			}
@@ -239,5 +239,5 @@ func (s *consumer[T]) warnIfUnacknowledged(job *Delivery[T], err error) {
 }
 
 func (s *consumer[T]) logger(job *Delivery[T]) *slog.Logger {
-	return s.session.cfg.network.logger.With("channel", job.hold.request.ref.Name, "attempt", job.Attempt)
+	return s.session.cfg.network.Logger.With("channel", job.hold.request.ref.Name, "attempt", job.Attempt)
 }

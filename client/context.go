@@ -112,7 +112,7 @@ func LineageFrom(ctx context.Context) []HoldID {
 			if h.id.seq == 0 || h.endError() != nil {
 				continue
 			}
-			id = holdRef{h.session.conn.pool.cluster(), h.id}.text()
+			id = holdRef{h.session.conn.pool.ClusterID(), h.id}.text()
 		}
 		if !slices.Contains(ids, id) {
 			ids = append(ids, id)
@@ -193,7 +193,7 @@ func (o *origin) addLineage(ctx context.Context, s *session) {
 				continue
 			}
 			id, site = h.id, h.from.callSite()
-		} else if l.remote.cluster != s.conn.pool.cluster() {
+		} else if l.remote.cluster != s.conn.pool.ClusterID() {
 			continue
 		}
 		listed := slices.ContainsFunc(o.lineage, func(n *coordv1.NamedHold) bool {

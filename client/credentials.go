@@ -1,13 +1,11 @@
 package client
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/rpc/endpoint"
@@ -30,43 +28,20 @@ type TLSFiles struct {
 // [Dial] returns an error if a file cannot be loaded. If a later reload fails, the client logs the
 // error and keeps using the previous certificates.
 func WithTLSFiles(files TLSFiles) Option {
-	return networkOption(func(n *network) { n.files, n.tls = &files, nil })
+	return networkOption(func(n *network) { n.files, n.TLS = &files, nil })
 }
 
 // openTLSFiles loads the files passed to WithTLSFiles, if any.
 func (n *network) openTLSFiles() (err error) {
-	if n.files == nil || n.tls != nil {
+	if n.files == nil || n.TLS != nil {
 		return nil
 	}
-	n.certs, err = certs.Open(certs.Files{CA: n.files.CA, Cert: n.files.Cert, Key: n.files.Key}, n.logger)
+	n.Certs, err = certs.Open(certs.Files{CA: n.files.CA, Cert: n.files.Cert, Key: n.files.Key}, n.Logger)
 	if err == nil {
-		n.tls = n.tlsConfig()
+		n.ServerName = n.files.ServerName
+		n.TLS = n.Certs.ClientConfig(n.ServerName)
 	}
 	return err
-}
-
-// tlsConfig returns the TLS configuration for a new connection, using the current certificates.
-func (n *network) tlsConfig() *tls.Config {
-	switch {
-	case n.certs == nil:
-		return n.tls
-	case n.files == nil:
-		return n.certs.ClientConfig("")
-	default:
-		return n.certs.ClientConfig(n.files.ServerName)
-	}
-}
-
-func (n *network) hasCertificate() bool {
-	return n.tls != nil && (len(n.tls.Certificates) > 0 || n.tls.GetClientCertificate != nil)
-}
-
-// transportCredentials returns the credentials for a TLS configuration, or for plaintext if conf is nil.
-func transportCredentials(conf *tls.Config) credentials.TransportCredentials {
-	if conf == nil {
-		return insecure.NewCredentials()
-	}
-	return credentials.NewTLS(conf)
 }
 
 // noteCredentialsFault records err if it is a token or certificate error. Other errors do not erase the recorded
@@ -106,7 +81,7 @@ func tokenError(err error) error {
 // checkTransport returns an error if addr requires TLS but the connection would be unencrypted. The
 // check applies to discovered leader addresses as well as configured endpoints.
 func (n network) checkTransport(addr string) error {
-	if n.tls != nil || n.insecure && n.credentials == "" && n.token == nil {
+	if n.TLS != nil || n.insecure && n.credentials == "" && n.Token == nil {
 		return nil
 	}
 	host, _, err := net.SplitHostPort(addr)

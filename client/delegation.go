@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/platform/sleep"
 )
 
 // With WithDelegation, a Mutex retains an uncontended lock after Unlock, so the next Lock needs no
@@ -296,6 +297,6 @@ func (l *localLock) wantedByOthers() {
 // awaitRelease pauses after a Try method has failed, to give the other client time to release its
 // delegated lock (rule F10). It returns false if ctx is done first.
 func awaitRelease(ctx context.Context) bool {
-	sleep(ctx, releaseTime)
+	sleep.For(ctx, releaseTime)
 	return ctx.Err() == nil
 }

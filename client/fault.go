@@ -149,12 +149,12 @@ func (e *unreachableError) hint() string {
 	return endpoint.NoResponseHint(silent)
 }
 
-// tlsRefused reports whether TLS is misconfigured. Two conditions must hold: the handshake failed on
+// TLSRefused reports whether TLS is misconfigured. Two conditions must hold: the handshake failed on
 // every endpoint, and at least one failure was a configuration error such as an unknown CA.
 //
 // If TLS is misconfigured, Dial fails immediately. An established client keeps retrying, since an
 // operator might be fixing the problem.
-func (e *unreachableError) tlsRefused() bool {
+func (e *unreachableError) TLSRefused() bool {
 	other := func(f endpointFault) bool { return !f.isTLS() }
 	return !e.answered && !e.otherCluster && slices.ContainsFunc(e.faults, endpointFault.isMisconfigured) && !slices.ContainsFunc(e.faults, other)
 }
@@ -170,7 +170,7 @@ func (e *unreachableError) As(target any) bool {
 
 func (e *unreachableError) Unwrap() error {
 	if e.answered {
-		return ErrNoLeader
+		return rpcerror.ErrNoLeader
 	}
-	return ErrUnavailable
+	return rpcerror.ErrUnavailable
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // This file keeps a large fleet of clients from overloading the cluster after a fault.
@@ -27,10 +29,10 @@ func fleetSize(st *coordv1.StatusResponse) int64 {
 	return min(st.GetCounts().GetSessions(), st.GetOpenCalls())
 }
 
-// limitPatience caps pool.patience, so that a session has time to replace a dead link before its lease expires. It
-// assumes that about half of the TTL remains when a renewal becomes overdue.
-func (p *pool) limitPatience(cfg *config) {
-	slack := cfg.ttl/2 - cfg.endEarly - unresponsiveAfter - stallTimeout
+// LimitPatience caps pool.patience, so that a session has time to replace a dead link before its lease expires. The
+// argument is how much of the lease remains when a renewal becomes overdue.
+func (p *pool) LimitPatience(remaining time.Duration) {
+	slack := remaining - unresponsiveAfter - stallTimeout
 	p.update(func() { p.maxPatience = min(p.maxPatience, max(slack, 0)) })
 }
 
@@ -48,20 +50,35 @@ func (p *pool) patience(l *link) time.Duration {
 	return min(p.spread/2, p.maxPatience)
 }
 
-// noteStrain records that a renewal is overdue. The client then delays its less urgent work further.
-func (p *pool) noteStrain() { p.update(func() { p.strained = p.now }) }
+// NoteStrain records that a renewal is overdue. The client then delays its less urgent work further.
+func (p *pool) NoteStrain() { p.update(func() { p.strained = p.now }) }
 
-func (p *pool) lastStrain() time.Time {
+// LastStrain returns when a renewal was last overdue, or the zero time if that was before r opened.
+func (p *pool) LastStrain(r *route) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.strained
+	if p.strained.After(r.created) {
+		return p.strained
+	}
+	return time.Time{}
 }
+
+// Spread returns the period over which the pool delays work that can wait.
+func (p *pool) Spread() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.spread
+}
+
+// SetSpread overrides the spread until a node next reports the size of the fleet. It lets a test of a few clients
+// stand for one of thousands.
+func (p *pool) SetSpread(d time.Duration) { p.update(func() { p.spread = d }) }
 
 // awaitUse waits until the client uses its route for something other than renewals, or until the route ends. It
 // waits no longer than the spread.
 func (p *pool) awaitUse(ctx context.Context) {
-	if r := p.healthyRoute(); r != nil {
-		sleepUntil(ctx, r.unused.Done(), r.spread)
+	if r := p.HealthyRoute(); r != nil {
+		sleep.Until(ctx, r.unused.Done(), r.spread)
 	}
 }
 
@@ -99,7 +116,7 @@ func (p *pool) dialGap(t *target) time.Duration {
 	if !p.inOutage() {
 		return 0
 	}
-	return t.jittered(min(t.redialled.Sub(p.outageSince)/2, p.spread, maxRetryDelay))
+	return t.jittered(min(t.redialled.Sub(p.outageSince)/2, p.spread, retry.MaxDelay))
 }
 
 // noteLatency records that l's node has responded to Status. If the response was slow and no other node is serving,
@@ -115,7 +132,7 @@ func (p *pool) isCongested() bool { return p.spread > 0 && !p.elapsed(p.congeste
 // limitHangBackoff caps d, the delay between attempts to replace a connection whose handshake hangs. A small fleet
 // cannot overload a node, so its clients retry at least once per second.
 func (p *pool) limitHangBackoff(d time.Duration) time.Duration {
-	return min(d, maxRetryDelay+2*p.spread)
+	return min(d, retry.MaxDelay+2*p.spread)
 }
 
 // spareDelay returns how long to wait before dialling another spare link to t. If the previous spare did not help,
@@ -130,29 +147,4 @@ func (p *pool) spareDelay(t *target) time.Duration {
 		delay += t.jittered(p.spread)
 	}
 	return delay
-}
-
-// waitWhileIdle delays the Attach of a session that holds locks but has no pending calls. It returns early if the
-// session makes a call or the route ends. Unless renewals are slow, the delay is shorter than the TTL, because a
-// client must release a revoked hold within one TTL.
-func (s *session) waitWhileIdle(ctx context.Context, via *route) {
-	defer via.use()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(via.ctx, cancel)()
-	period := min(via.spread, s.cfg.ttl*9/10)
-	turn := period - time.Duration(s.instance%uint64(period*3/4+1)) // the first quarter is reserved for busy sessions
-	for ctx.Err() == nil {
-		end := s.detached.Add(turn)
-		if strained := s.conn.pool.lastStrain(); strained.After(via.created) {
-			end = end.Add(min(strained.Sub(s.detached), period))
-		}
-		s.mu.Lock()
-		idle := s.protocol.IsIdle()
-		s.mu.Unlock()
-		if !idle || !time.Now().Before(end) {
-			return
-		}
-		sleepUntil(ctx, s.mayHaveFrame, time.Until(end))
-	}
 }

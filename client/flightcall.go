@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/platform/sleep"
 )
 
 // These constants limit the extra requests that a Flight sends for deadlock detection.
@@ -108,7 +109,7 @@ func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller)
 // declareHolds tells the cluster which locks the caller holds while it waits for this flight. If the
 // cluster detects a deadlock, the caller receives a deadlock error.
 func (c *flightCall) declareHolds(ctx context.Context, caller *flightCaller) {
-	sleep(ctx, declareAfter)
+	sleep.For(ctx, declareAfter)
 	c.declarers.Add(1)
 	defer c.declarers.Add(-1)
 	for ctx.Err() == nil {
@@ -135,7 +136,7 @@ func (c *flightCall) declareForTurn(ctx context.Context, caller *flightCaller) {
 		}
 	})
 	for {
-		sleep(ctx, declareTurn/2+rand.N(declareTurn))
+		sleep.For(ctx, declareTurn/2+rand.N(declareTurn))
 		if ctx.Err() != nil || turn.Err() != nil || c.declarers.Load() > maxDeclaring {
 			return
 		}
@@ -334,7 +335,7 @@ func (c *flightCall) call(caller *flightCaller, h *hold) (data []byte, panicked 
 		defer func() {
 			if panicked = recover(); panicked != nil { // log the stack, which is lost when another goroutine re-panics
 				err = fmt.Errorf("panic: %v", panicked)
-				h.session.cfg.network.logger.Error("flight function panicked", "once", h.request.ref.Name, "err", err, "stack", string(debug.Stack()))
+				h.session.cfg.network.Logger.Error("flight function panicked", "once", h.request.ref.Name, "err", err, "stack", string(debug.Stack()))
 			}
 		}()
 		err = h.callBack(ctx, func() (err error) {

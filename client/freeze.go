@@ -6,8 +6,11 @@ import "time"
 // without closing them. The usual timeouts would detect that too late for the first call after the thaw.
 
 const (
-	// minFreeze is the shortest gap between two calls of detectFreeze that counts as a freeze.
-	minFreeze = 3 * maxClockInterval
+	// freezeInterval is the longest time that a running process may leave between two calls of [pool.DetectFreeze].
+	freezeInterval = time.Second
+
+	// minFreeze is the shortest gap between two calls of DetectFreeze that counts as a freeze.
+	minFreeze = 3 * freezeInterval
 
 	// A gap shorter than longFreeze might also be caused by a lack of CPU time. If a large fleet replaced its
 	// connections for that reason, it would add to the load.
@@ -18,10 +21,10 @@ const (
 	thawTime = 2 * time.Second
 )
 
-// detectFreeze checks all links if the process has been frozen. In a large fleet, a short freeze causes a check only
+// DetectFreeze checks all links if the process has been frozen. In a large fleet, a short freeze causes a check only
 // when a call is urgent, that is, when it has a timeout.
-func (p *pool) detectFreeze(urgent bool) {
-	now := p.clock.now()
+func (p *pool) DetectFreeze(urgent bool) {
+	now := p.cfg.Now()
 	gap := now - time.Duration(p.lastAwake.Load())
 	if gap >= minFreeze {
 		p.wasFrozen.Store(true) // before lastAwake, so that a concurrent call sees one or the other
@@ -41,9 +44,9 @@ func (p *pool) detectFreeze(urgent bool) {
 	})
 }
 
-// thawDelay checks for a freeze on behalf of an urgent call. It returns how long the recovery from the latest freeze
+// ThawDelay checks for a freeze on behalf of an urgent call. It returns how long the recovery from the latest freeze
 // might still delay that call.
-func (p *pool) thawDelay() time.Duration {
-	p.detectFreeze(true)
-	return max(0, time.Duration(p.recoveredBy.Load())-p.clock.now())
+func (p *pool) ThawDelay() time.Duration {
+	p.DetectFreeze(true)
+	return max(0, time.Duration(p.recoveredBy.Load())-p.cfg.Now())
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"coordd.dev/internal/platform/sleep"
 )
 
 // This file provides contexts that outlive their parent for a limited time.
@@ -63,7 +65,7 @@ func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop 
 func afterDelay(ctx context.Context, d time.Duration, f func()) (stop func()) {
 	active, cancel := context.WithCancel(context.Background())
 	detach := context.AfterFunc(ctx, func() {
-		if sleep(active, d); active.Err() == nil {
+		if sleep.For(active, d); active.Err() == nil {
 			f()
 		}
 	})

@@ -51,7 +51,7 @@ func (c *commitLatency) scale(timeout time.Duration) time.Duration {
 
 // newTryTimer returns the timer that limits a Try method.
 func (s *session) newTryTimer() *time.Timer {
-	return time.NewTimer(s.conn.pool.thawDelay() + s.conn.latency.scale(tryTimeout))
+	return time.NewTimer(s.conn.pool.ThawDelay() + s.conn.latency.scale(tryTimeout))
 }
 
 // tryTimeoutError returns the error for a Try method that has timed out. It describes the outage, if

@@ -43,17 +43,17 @@ const (
 )
 
 // A link is a gRPC connection to one address. If the peer closes the connection, gRPC reconnects for
-// the next call. If that fails, the pool closes the link.
+// the next call. If that fails, the pool closes the link. A link is a [grpc.ClientConnInterface].
 type link struct {
 	linkState
 	addr          string
-	network       network
+	cfg           poolConfig
 	cc            *grpc.ClientConn // nil until open
 	unused        chan net.Conn    // holds the connection from dialAhead until gRPC takes it
 	streams       streamPool
 	activity      activity
 	accepted      atomic.Pointer[acceptance] // nil while dialling
-	exclusive     atomic.Bool                // all calls reach the same node, so repeating a slow one cannot help
+	exclusive     atomic.Bool                // see IsExclusive
 	lastDialError atomic.Pointer[error]
 
 	// The pool sets these fields before it uses the link.
@@ -67,14 +67,34 @@ type acceptance struct {
 	remote string
 }
 
-// link returns an open link that connects on first use.
-func (n network) link(addr string) (*link, error) {
-	l := n.newLink(addr)
+// Invoke implements [grpc.ClientConnInterface].
+func (l *link) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+	return l.cc.Invoke(l.withCluster(ctx, method), method, req, reply, opts...)
+}
+
+// Addr returns the address that l dials.
+func (l *link) Addr() string { return l.addr }
+
+// IsExclusive reports whether all calls on l reach the same node, so that repeating a slow one cannot help.
+func (l *link) IsExclusive() bool { return l.exclusive.Load() }
+
+// IsProxied reports whether l's stream limit is typical of a proxy rather than a node.
+func (l *link) IsProxied() bool { return l.streams.limit.get() <= 1024 }
+
+// LastActivity returns when l last received a message, in any call.
+func (l *link) LastActivity() time.Time { return l.activity.last() }
+
+// PartialBytes returns a counter that barely changes unless a large message is in transit on l.
+func (l *link) PartialBytes() int64 { return l.activity.partial.Load() }
+
+// openLink returns an open link that connects on first use.
+func openLink(cfg poolConfig, addr string) (*link, error) {
+	l := newLink(cfg, addr)
 	return l, l.open(probeInterval)
 }
 
-func (n network) newLink(addr string) *link {
-	l := &link{addr: addr, network: n, unused: make(chan net.Conn, 1), connected: func() {}}
+func newLink(cfg poolConfig, addr string) *link {
+	l := &link{addr: addr, cfg: cfg, unused: make(chan net.Conn, 1), connected: func() {}}
 	l.streams.overflow = make(map[*link]int64)
 	l.activity.created, l.activity.partial = time.Now(), new(atomic.Int64)
 	return l
@@ -87,9 +107,7 @@ func (l *link) dial(ctx context.Context, _ string) (conn net.Conn, err error) {
 	default:
 	}
 	l.accepted.Store(nil)
-	if err = l.network.checkTransport(l.addr); err == nil {
-		conn, err = l.network.dial(ctx, l.addr)
-	}
+	conn, err = l.cfg.Dial(ctx, l.addr)
 	if l.lastDialError.Store(&err); err == nil {
 		l.accepted.Store(&acceptance{time.Now(), fmt.Sprint(conn.RemoteAddr())})
 		l.connected()
@@ -125,9 +143,8 @@ func (l *link) dialAhead(ctx context.Context) error {
 
 // open creates the gRPC client, which pings its peer after the given idle time.
 func (l *link) open(idle time.Duration) (err error) {
-	n := l.network
 	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(limitCredentials{transportCredentials(n.tls), l}),
+		grpc.WithTransportCredentials(limitCredentials{transportCredentials(l.cfg.TLS), l}),
 		grpc.WithContextDialer(l.dial),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: maxHandshakeTimeout}),
 		grpc.WithReadBufferSize(readBufferBytes),
@@ -138,16 +155,14 @@ func (l *link) open(idle time.Duration) (err error) {
 		grpc.WithDisableRetry(),
 		grpc.WithIdleTimeout(0),
 		grpc.WithNoProxy(),
-		grpc.WithUnaryInterceptor(l.unaryInterceptor),
-		grpc.WithStreamInterceptor(l.streamInterceptor),
 		// This uses the global OpenTelemetry providers, which belong to the program.
 		grpc.WithStatsHandler(otelgrpc.NewClientHandler(otelgrpc.WithFilter(func(i *stats.RPCTagInfo) bool {
 			return i.FullMethodName != coordv1.ClusterService_AwaitLeader_FullMethodName // it would look like a slow call
 		}))),
 		grpc.WithStatsHandler(&l.activity),
 	}
-	if n.token != nil {
-		options = append(options, grpc.WithPerRPCCredentials(n.token))
+	if l.cfg.Token != nil {
+		options = append(options, grpc.WithPerRPCCredentials(l.cfg.Token))
 	}
 	if l.cc, err = grpc.NewClient("passthrough:///"+l.addr, options...); err != nil {
 		return fmt.Errorf("connect to %s: %w", l.addr, err)
@@ -155,12 +170,8 @@ func (l *link) open(idle time.Duration) (err error) {
 	return nil
 }
 
-// unaryInterceptor attaches the cluster ID to each call. If the address now belongs to a different
-// cluster, the server rejects the call.
-func (l *link) unaryInterceptor(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	return call(l.withCluster(ctx, method), method, req, reply, cc, opts...)
-}
-
+// withCluster attaches the cluster ID to a call. If the address now belongs to a different cluster, the server
+// rejects the call.
 func (l *link) withCluster(ctx context.Context, method string) context.Context {
 	if method == coordv1.ClusterService_Status_FullMethodName || *l.cluster.Load() == "" {
 		return ctx
@@ -175,14 +186,14 @@ func (l *link) getStatus(ctx context.Context) (*coordv1.StatusResponse, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return coordv1.NewClusterServiceClient(l.cc).Status(ctx, &coordv1.StatusRequest{})
+	return coordv1.NewClusterServiceClient(l).Status(ctx, &coordv1.StatusRequest{})
 }
 
 // awaitLeader blocks until the node is the leader or learns of a leader in a later term.
 func (l *link) awaitLeader(ctx context.Context, after uint64) (*coordv1.AwaitLeaderResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, awaitLeaderTimeout)
 	defer cancel()
-	return coordv1.NewClusterServiceClient(l.cc).AwaitLeader(ctx, &coordv1.AwaitLeaderRequest{AfterTerm: after})
+	return coordv1.NewClusterServiceClient(l).AwaitLeader(ctx, &coordv1.AwaitLeaderRequest{AfterTerm: after})
 }
 
 func (l *link) isConnected() bool {

@@ -38,7 +38,7 @@ func (l *loop) retry(ctx context.Context, b *backOff, err error) error {
 	case errors.Is(err, ErrLimit): // pause logs it, once for the whole connection
 	case errors.Is(rpcerror.Classify(err), ErrUnavailable): // routine during a leader change; see outageLog
 	case l.ShouldLog():
-		l.conn.network.logger.Warn("retrying after an error", "call", l.op, "err", err)
+		l.conn.network.Logger.Warn("retrying after an error", "call", l.op, "err", err)
 	}
 	l.conn.pause(ctx, b, err)
 	return nil

@@ -14,8 +14,8 @@ import (
 
 // warnOnce logs a warning about API misuse, once per connection.
 func (s *session) warnOnce(message string, args ...any) {
-	if s.conn.misuses.isNew(message, args) {
-		s.cfg.network.logger.Warn(message, args...)
+	if s.conn.warnings.isNew(message, args) {
+		s.cfg.network.Logger.Warn(message, args...)
 	}
 }
 
@@ -51,7 +51,7 @@ func (h *hold) reportForgotten() {
 	}
 	const message = "a hold was garbage collected without being released, so it stays held until the client closes"
 	args := []any{"object", h.request.ref.String(), "acquired_at", h.from.callSite()}
-	if queued, ok := h.session.cfg.network.logger.Handler().(logqueue.Handler); ok && h.session.conn.misuses.isNew(message, args[2:]) {
+	if queued, ok := h.session.cfg.network.Logger.Handler().(logqueue.Handler); ok && h.session.conn.warnings.isNew(message, args[2:]) {
 		nonblocking(slog.New(queued.Unwrap())).Warn(message, args...)
 	}
 }
@@ -84,7 +84,7 @@ type loggedLines struct {
 
 // maxLoggedLines limits how many distinct messages are remembered for deduplication. Once the limit is
 // reached, new messages are dropped.
-const maxLoggedLines = 4 * maxEndpoints
+const maxLoggedLines = 256
 
 // isNew records a message and reports whether it should be logged.
 func (n *loggedLines) isNew(message string, args []any) bool {

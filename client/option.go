@@ -15,12 +15,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"google.golang.org/grpc/credentials"
-
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/platform/logqueue"
-	"coordd.dev/internal/rpc/certs"
-	"coordd.dev/internal/rpc/endpoint"
 )
 
 const (
@@ -50,17 +46,11 @@ type config struct {
 
 // network is the part of the configuration shared by all sessions on a connection.
 type network struct {
-	tls         *tls.Config   // nil for plain text
-	files       *TLSFiles     // from WithTLSFiles, or nil
-	certs       *certs.Source // reloads certificate files when they change; may be nil
+	poolConfig
+	files       *TLSFiles // from WithTLSFiles, or nil
 	insecure    bool
-	named       *string          // from WithCluster, or nil
-	cluster     endpoint.Cluster // from WithCluster or COORD_CLUSTER; zero for any cluster
-	credentials string           // path of the token file, or ""
-	token       credentials.PerRPCCredentials
-	dial        func(ctx context.Context, addr string) (net.Conn, error)
-	lookup      func(ctx context.Context, host string) (ips []string, err error) // nil with WithDialer, since its host names may not be in DNS
-	logger      *slog.Logger
+	named       *string // from WithCluster, or nil
+	credentials string  // path of the token file, or ""
 }
 
 type option func(*config)
@@ -109,7 +99,7 @@ func WithLazyConnect() Option { return option(func(c *config) { c.lazy = true })
 
 // WithTLS enables TLS with the given configuration. To reload rotated certificates from disk, use
 // [WithTLSFiles] instead.
-func WithTLS(conf *tls.Config) Option { return networkOption(func(n *network) { n.tls = conf }) }
+func WithTLS(conf *tls.Config) Option { return networkOption(func(n *network) { n.TLS = conf }) }
 
 // WithInsecure allows plaintext connections to other machines. Plaintext connections to loopback
 // addresses are always allowed.
@@ -127,7 +117,7 @@ func WithCluster(id string) Option {
 // WithLogger sets the client's logger. The default is [slog.Default]. A slow logger never blocks the
 // client, which buffers up to 4,096 records and drops the rest.
 func WithLogger(l *slog.Logger) Option {
-	return option(func(c *config) { c.network.logger = nonblocking(l) })
+	return option(func(c *config) { c.network.Logger = nonblocking(l) })
 }
 
 // nonblocking wraps l so that logging never blocks. If l is nil, it returns nil so that validate can
@@ -141,7 +131,7 @@ func nonblocking(l *slog.Logger) *slog.Logger {
 
 // WithDialer sets the function used to open network connections. It is useful for tests and tunnels.
 func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) Option {
-	return networkOption(func(n *network) { n.dial, n.lookup = dial, nil })
+	return networkOption(func(n *network) { n.Dial, n.Lookup = dial, nil })
 }
 
 // WithOnLost registers a callback that runs in a new goroutine whenever a hold is lost. It is not called
@@ -197,13 +187,13 @@ func defaults() config {
 			"host": strings.ToValidUTF8(host, "\uFFFD"),
 			"pid":  strconv.Itoa(os.Getpid()),
 		},
-		network: network{
-			dial: func(ctx context.Context, addr string) (net.Conn, error) {
+		network: network{poolConfig: poolConfig{
+			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, "tcp", addr)
 			},
-			lookup: net.DefaultResolver.LookupHost,
-			logger: nonblocking(slog.Default()),
-		},
+			Lookup: net.DefaultResolver.LookupHost,
+			Logger: nonblocking(slog.Default()),
+		}},
 	}
 }
 
@@ -237,10 +227,10 @@ func (c config) validate() error {
 	if size > core.MaxMetadata {
 		faults = append(faults, fmt.Errorf("%w: name and metadata total %d bytes (maximum %d)", ErrInvalid, size, core.MaxMetadata))
 	}
-	if c.network.logger == nil {
+	if c.network.Logger == nil {
 		faults = append(faults, fmt.Errorf("%w: nil logger", ErrInvalid))
 	}
-	if c.network.dial == nil {
+	if c.network.Dial == nil {
 		faults = append(faults, fmt.Errorf("%w: nil dialer", ErrInvalid))
 	}
 	return errors.Join(faults...)

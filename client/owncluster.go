@@ -11,8 +11,10 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/rpc/retry"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // This file makes sure that a client talks to one cluster only (rule B9, see package endpoint).
@@ -38,16 +40,16 @@ type ownCluster struct {
 // so retrying does not help.
 type clusterError struct{ err error }
 
-func (e *clusterError) Error() string   { return ErrWrongCluster.Error() + ": " + e.err.Error() }
-func (e *clusterError) Unwrap() []error { return []error{ErrWrongCluster, e.err} }
+func (e *clusterError) Error() string   { return rpcerror.ErrWrongCluster.Error() + ": " + e.err.Error() }
+func (e *clusterError) Unwrap() []error { return []error{rpcerror.ErrWrongCluster, e.err} }
 
 func (p *pool) setCluster(c endpoint.Cluster) {
 	p.own.Cluster = c
 	p.header.Store(new(c.String()))
 }
 
-// cluster returns the id of the cluster, or "" if it is not known yet.
-func (p *pool) cluster() string {
+// ClusterID returns the ID of the cluster, or "" if it is not known yet.
+func (p *pool) ClusterID() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.own.ID
@@ -86,7 +88,7 @@ func (p *pool) followRestore() (restored bool, err error) {
 	switch nodes := p.foreignNodes(); {
 	case !p.own.pinned:
 		next, err = endpoint.Successor(p.own.Cluster, nodes)
-	case len(nodes) >= len(p.endpoints): // otherwise an unresponsive endpoint may still belong to the client's cluster
+	case len(nodes) >= len(p.cfg.Endpoints): // otherwise an unresponsive endpoint may still belong to the client's cluster
 		err = endpoint.MismatchError(p.own.Cluster, nodes)
 	}
 	if err != nil {
@@ -110,7 +112,7 @@ func (p *pool) followRestore() (restored bool, err error) {
 func (p *pool) checkReplaced() error {
 	var nodes []endpoint.NodeStatus
 	confirmed := p.now
-	for _, t := range p.targets[:len(p.endpoints)] {
+	for _, t := range p.targets[:len(p.cfg.Endpoints)] {
 		node := endpoint.NodeStatus{Endpoint: t.addr, Status: t.link.status}
 		if !p.responds(t) || !node.Replaces(p.own.Cluster, p.own.pinned) || slices.ContainsFunc(p.targets, p.provesOwnAlive) {
 			p.own.replaced = time.Time{}
@@ -144,7 +146,7 @@ func (p *pool) compareEndpoints(best *target) bool {
 	}
 	patience := min(max(minCompareTime, p.own.candidate.Sub(best.link.activity.created)), slowAfter)
 	var nodes []endpoint.NodeStatus
-	for _, t := range p.targets[:len(p.endpoints)] {
+	for _, t := range p.targets[:len(p.cfg.Endpoints)] {
 		if (t.unsure || !t.link.asked.IsZero()) && !p.elapsed(p.own.candidate, patience) {
 			return false
 		}
@@ -157,7 +159,7 @@ func (p *pool) compareEndpoints(best *target) bool {
 		err := p.checkSameCluster(p.running, nodes, patience)
 		if err != nil {
 			p.update(func() { p.conclude(nil, &clusterError{err}) })
-			sleep(p.running, maxRetryDelay)
+			sleep.For(p.running, retry.MaxDelay)
 		}
 		p.update(func() {
 			if p.own.comparing, p.own.compared = false, err == nil; err != nil {
@@ -183,9 +185,9 @@ func (p *pool) checkSameCluster(ctx context.Context, nodes []endpoint.NodeStatus
 	var resolved []endpoint.NodeStatus
 	names := make(map[string]string) // maps resolved addresses back to their endpoints
 	var asking sync.WaitGroup
-	for _, name := range p.endpoints {
+	for _, name := range p.cfg.Endpoints {
 		asking.Go(func() {
-			addrs := p.network.resolve(brief, name)
+			addrs := p.resolve(brief, name)
 			if len(addrs) < 2 {
 				return // already probed by host name
 			}
@@ -194,7 +196,7 @@ func (p *pool) checkSameCluster(ctx context.Context, nodes []endpoint.NodeStatus
 					st, err := p.statusAt(brief, name, addr)
 					mu.Lock()
 					defer mu.Unlock()
-					if err == nil && p.network.cluster.Matches(endpoint.ClusterOf(st)) {
+					if err == nil && p.cfg.Cluster.Matches(endpoint.ClusterOf(st)) {
 						resolved, names[addr] = append(resolved, endpoint.NodeStatus{Endpoint: addr, Status: st}), name
 					}
 				})
@@ -216,9 +218,9 @@ func (p *pool) statusAt(ctx context.Context, name, addr string) (*coordv1.Status
 			return l.getStatus(ctx)
 		}
 	}
-	n := p.network
-	n.dial = func(ctx context.Context, _ string) (net.Conn, error) { return p.network.dial(ctx, addr) }
-	l, err := n.link(name)
+	cfg := p.cfg
+	cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return p.cfg.Dial(ctx, addr) }
+	l, err := openLink(cfg, name)
 	if err != nil {
 		return nil, err
 	}
@@ -228,12 +230,12 @@ func (p *pool) statusAt(ctx context.Context, name, addr string) (*coordv1.Status
 
 // resolve returns the addresses of a host name and port. It returns nil if they are unknown, or if the
 // host is an IP address.
-func (n network) resolve(ctx context.Context, name string) (addrs []string) {
+func (p *pool) resolve(ctx context.Context, name string) (addrs []string) {
 	host, port, err := net.SplitHostPort(name)
-	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || n.lookup == nil {
+	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || p.cfg.Lookup == nil {
 		return nil
 	}
-	ips, _ := n.lookup(ctx, host) // the dialer reports errors
+	ips, _ := p.cfg.Lookup(ctx, host) // the dialer reports errors
 	for _, ip := range ips {
 		addrs = append(addrs, net.JoinHostPort(ip, port))
 	}

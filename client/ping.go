@@ -58,26 +58,26 @@ func (c *Client) Ping(ctx context.Context) error {
 // a quorum. If the call fails, the route might have been stale, so ping retries once. It also retries whenever a
 // route change interrupts the call, because an election can change the route several times.
 func (c *conn) ping(ctx context.Context) error {
-	c.pool.detectFreeze(true)
-	c.pool.refresh()
+	c.pool.DetectFreeze(true)
+	c.pool.Refresh()
 	for retried := false; ; {
-		via, err := c.pool.awaitRoute(ctx)
+		via, err := c.pool.AwaitRoute(ctx)
 		if errors.Is(err, ErrNoLeader) { // the error might predate this ping
-			c.pool.refresh()
-			via, err = c.pool.awaitRoute(ctx)
+			c.pool.Refresh()
+			via, err = c.pool.AwaitRoute(ctx)
 		}
 		if err != nil {
 			return err
 		}
-		attempt, cancel := via.bind(ctx)
-		slow := time.AfterFunc(stallTimeout, func() { c.pool.suspect(via.link) })
-		_, err = c.callRenew(attempt, via.link, via, pingRequest())
+		attempt, cancel := via.Bind(ctx)
+		slow := time.AfterFunc(stallTimeout, func() { c.pool.Suspect(via.Link()) })
+		_, err = c.callRenew(attempt, via.Link(), via, pingRequest())
 		slow.Stop()
 		cancel()
 		switch r, ok := errors.AsType[*rpcerror.CallError](err); {
 		case !ok, r.IsPermanent():
 			return err
-		case r.Code == codes.Canceled && !via.isOpen() && ctx.Err() == nil:
+		case r.Code == codes.Canceled && !via.IsOpen() && ctx.Err() == nil:
 		case retried:
 			return fmt.Errorf("%w: %w", ErrUnavailable, err)
 		default:

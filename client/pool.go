@@ -2,11 +2,14 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // The client keeps one connection to every node, so that a failover needs no handshake:
@@ -32,6 +35,9 @@ import (
 //   - In a large fleet, whatever is less urgent than a renewal waits for its turn (fleet.go).
 
 const (
+	// stallTimeout is how long a caller waits for a response before it calls [pool.Suspect].
+	stallTimeout = 500 * time.Millisecond
+
 	// While a Status call is outstanding, a link is considered slow if it has received nothing for slowAfter, and
 	// unresponsive if it has received nothing for unresponsiveAfter. Renewals avoid a slow link, and sessions leave
 	// an unresponsive one. The link is closed only when the Status call times out.
@@ -40,25 +46,25 @@ const (
 
 	// stableAfter is how long something must work before its next failure resets the backoff.
 	stableAfter = 2 * time.Second
+
+	maxWarnings = 4 * maxEndpoints // distinct warnings in the life of a pool
 )
 
 // A pool maintains the links to a cluster's nodes, and chooses the route to the leader.
 type pool struct {
-	network   network
-	endpoints []string
-	findings  loggedLines            // warnings already logged about the cluster
-	header    atomic.Pointer[string] // the text of own.Cluster, which links send with their calls
+	cfg    poolConfig
+	header atomic.Pointer[string] // the text of own.Cluster, which links send with their calls
 
-	clock       *clock
-	lastAwake   atomic.Int64 // a clock reading; see detectFreeze
+	lastAwake   atomic.Int64 // a clock reading; see DetectFreeze
 	wasFrozen   atomic.Bool  // the links have not been checked since the last freeze
-	recoveredBy atomic.Int64 // a clock reading; see thawDelay
+	recoveredBy atomic.Int64 // a clock reading; see ThawDelay
 
 	running context.Context //nolint:containedctx // cancelled, with mu held, when the pool closes
 	stop    context.CancelFunc
 	wg      sync.WaitGroup // all goroutines of the pool
 
 	mu      sync.Mutex
+	warned  map[string]bool // see warnOnce
 	own     ownCluster
 	members []string  // the nodes' client addresses, as reported by the leader
 	targets []*target // the endpoints in their configured order, then the discovered addresses
@@ -78,29 +84,30 @@ type pool struct {
 	timer     *time.Timer // fires at next
 }
 
-func newPool(n network, endpoints []string) *pool {
-	p := &pool{network: n, endpoints: endpoints, clock: newClock(), search: newSearch(), found: make(chan struct{}), outageSince: time.Now()}
+// newPool returns a pool that has begun to connect. The caller must close it.
+func newPool(cfg poolConfig) *pool {
+	p := &pool{cfg: cfg, warned: make(map[string]bool), search: newSearch(), found: make(chan struct{}), outageSince: time.Now()}
 	p.running, p.stop = context.WithCancel(context.Background())
-	p.own.pinned, p.maxPatience = n.cluster.ID != "", maxPatience
-	p.setCluster(n.cluster)
+	p.own.pinned, p.maxPatience = cfg.Cluster.ID != "", maxPatience
+	p.setCluster(cfg.Cluster)
 	p.update(func() { p.timer = time.AfterFunc(time.Hour, func() { p.update(func() {}) }) })
 	return p
 }
 
-// close closes all links, and waits for the pool's goroutines.
-func (p *pool) close() {
+// Close closes all links, and waits for the pool's goroutines.
+func (p *pool) Close() {
 	p.mu.Lock()
 	p.stop()
 	p.timer.Stop()
 	for _, t := range p.targets {
 		p.discard(t.link, t.spare)
 	}
-	p.conclude(nil, ErrClientClosed)
+	p.conclude(nil, rpcerror.ErrClientClosed)
 	p.mu.Unlock()
 	p.wg.Wait()
 }
 
-// update calls record with mu held, and then acts on the new state. It does nothing after close.
+// update calls record with mu held, and then acts on the new state. It does nothing after Close.
 func (p *pool) update(record func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -161,9 +168,9 @@ func (p *pool) updateTargets() {
 		}
 		return unneeded
 	})
-	for i, addr := range slices.Concat(p.endpoints, slices.Sorted(maps.Keys(discovered))) {
+	for i, addr := range slices.Concat(p.cfg.Endpoints, slices.Sorted(maps.Keys(discovered))) {
 		if !slices.ContainsFunc(p.targets, func(t *target) bool { return t.addr == addr }) {
-			p.addTarget(addr, i < len(p.endpoints))
+			p.addTarget(addr, i < len(p.cfg.Endpoints))
 		}
 	}
 }
@@ -182,8 +189,9 @@ func (p *pool) discard(links ...*link) {
 // warnOnce logs a warning about the cluster, once per pool. It uses a new goroutine because the logger
 // might call back into the client.
 func (p *pool) warnOnce(message string, args ...any) {
-	if p.findings.isNew(message, args) {
-		p.wg.Go(func() { p.network.logger.Warn(message, args...) })
+	if line := message + fmt.Sprint(args...); !p.warned[line] && len(p.warned) < maxWarnings {
+		p.warned[line] = true
+		p.wg.Go(func() { p.cfg.Logger.Warn(message, args...) })
 	}
 }
 

@@ -51,9 +51,9 @@ func (p *pool) silentFor(l *link, d time.Duration) bool {
 	return !l.asked.IsZero() && p.elapsed(later(l.asked, l.activity.last()), d) && !p.isCongested()
 }
 
-// suspect records that a response on l is overdue. The pool then probes l's node, unless l receives a message
+// Suspect records that a response on l is overdue. The pool then probes l's node, unless l receives a message
 // first.
-func (p *pool) suspect(l *link) {
+func (p *pool) Suspect(l *link) {
 	p.update(func() {
 		if !l.isOverdue() {
 			l.overdue = p.now
@@ -168,7 +168,7 @@ func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err 
 			l.err = l.fault(err)
 		}
 		// Each call sends the current token, but only a new connection presents the current certificate.
-		badCertificate := r.Reason == coordv1.Reason_REASON_UNAUTHENTICATED && p.network.hasCertificate()
+		badCertificate := r.Reason == coordv1.Reason_REASON_UNAUTHENTICATED && p.cfg.HasCertificate()
 		if dead || badCertificate || !l.isConnected() {
 			p.discard(l)
 		}
@@ -184,7 +184,7 @@ func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err 
 	if !l.leader.known && !p.isBalanced(t) && !l.resolving {
 		l.resolving = true
 		p.wg.Go(func() {
-			moved := p.network.hasMoved(p.running, l)
+			moved := p.hasMoved(p.running, l)
 			p.update(func() { l.resolving, l.moved = false, moved })
 		})
 	}
@@ -228,7 +228,7 @@ func (p *pool) identify(t *target) {
 		if spread > p.spread || p.route.uses(t) && p.now.Sub(p.route.created) >= membersInterval {
 			p.spread = spread
 		}
-		t.link.exclusive.Store(t.advertised == t.addr || t.advertised != "" && len(p.endpoints) >= 3)
+		t.link.exclusive.Store(t.advertised == t.addr || t.advertised != "" && len(p.cfg.Endpoints) >= 3)
 		if t.link.leader.self { // a follower's list might be incomplete
 			p.setMembers(append(others, self))
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -46,7 +47,7 @@ func (l *Limiter) ReserveN(n int) (r *Reservation) {
 		reserve := func(l *Limiter) error {
 			next, err := l.ReserveContext(ctx, n)
 			if err == nil && r != nil && r.OK() { // the call must wait for both buckets
-				next.companion, next.at = r, later(next.at, r.at)
+				next.companion, next.at = r, slices.MaxFunc([]time.Time{next.at, r.at}, time.Time.Compare)
 			}
 			r = next
 			return err

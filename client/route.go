@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc"
+
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/rpc/rpcerror"
@@ -18,7 +20,8 @@ import (
 const electionWait = 300 * time.Millisecond
 
 // A route represents the period during which one link carries the client's calls to the leader. If the client
-// cannot reach the leader directly, the link leads to a follower, which forwards the calls.
+// cannot reach the leader directly, the link leads to a follower, which forwards the calls. A route is a
+// [grpc.ClientConnInterface].
 type route struct {
 	link    *link
 	target  *target
@@ -32,16 +35,41 @@ type route struct {
 
 	unused context.Context //nolint:containedctx // like ctx, but also cancelled by the first stream or call other than a renewal
 	use    context.CancelFunc
-
-	shared *multiplexer // multiplexes session streams; may be nil; guarded by conn.mu
 }
 
-func (r *route) isOpen() bool        { return r != nil && r.ctx.Err() == nil }
-func (r *route) isDirect() bool      { return r.isOpen() && r.leads }
-func (r *route) uses(t *target) bool { return r.isOpen() && r.link == t.link }
+// Invoke implements [grpc.ClientConnInterface].
+func (r *route) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+	return r.link.Invoke(ctx, method, req, reply, opts...)
+}
 
-// bind returns a context that is also cancelled when the route ends.
-func (r *route) bind(ctx context.Context) (context.Context, context.CancelFunc) {
+// NewStream implements [grpc.ClientConnInterface]. To end the stream with the route, pass a context from Bind.
+func (r *route) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	return r.link.NewStream(ctx, desc, method, opts...)
+}
+
+// Link returns the link that carries r's calls.
+func (r *route) Link() *link { return r.link }
+
+// Leads reports whether r's node was the leader when r opened.
+func (r *route) Leads() bool { return r.leads }
+
+// Spread returns the pool's spread at the time when r opened.
+func (r *route) Spread() time.Duration { return r.spread }
+
+// Context returns a context that is cancelled when r ends.
+func (r *route) Context() context.Context { return r.ctx }
+
+// Use records that the client needs r for more than renewals, so the pool no longer delays its long polls.
+func (r *route) Use() { r.use() }
+
+// IsOpen reports whether r is not nil and has not ended.
+func (r *route) IsOpen() bool { return r != nil && r.ctx.Err() == nil }
+
+func (r *route) isDirect() bool      { return r.IsOpen() && r.leads }
+func (r *route) uses(t *target) bool { return r.IsOpen() && r.link == t.link }
+
+// Bind calls Use, and returns a context that is also cancelled when the route ends.
+func (r *route) Bind(ctx context.Context) (context.Context, context.CancelFunc) {
 	r.use()
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(r.ctx, cancel)
@@ -113,7 +141,7 @@ func (p *pool) ranked() []*target {
 // checkRoute ends the route if it no longer reaches the leader, or if there is a better one. Sessions
 // stay with a leader that is merely slow, because moving them would give it more work.
 func (p *pool) checkRoute() {
-	if r := p.route; r.isOpen() {
+	if r := p.route; r.IsOpen() {
 		t := r.target
 		better := func(other *target) bool {
 			return other != t && p.canServe(other) && (t.link.err != nil || !r.leads && (p.leads(other) && !p.leads(t) || !p.canServe(t)))
@@ -124,7 +152,7 @@ func (p *pool) checkRoute() {
 			p.search = newSearch()
 		}
 	}
-	switch healthy := p.route.isOpen() && p.canServe(p.route.target); {
+	switch healthy := p.route.IsOpen() && p.canServe(p.route.target); {
 	case healthy && p.inOutage():
 		p.healthySince = p.now
 	case !healthy && !p.inOutage():
@@ -141,7 +169,7 @@ func (p *pool) checkRoute() {
 // chooseRoute opens a route if there is none. It falls back to a follower, or reports an error, only after every
 // target has responded, failed or become slow.
 func (p *pool) chooseRoute() {
-	if p.route.isOpen() {
+	if p.route.IsOpen() {
 		return
 	}
 	var best *target
@@ -180,12 +208,12 @@ func (p *pool) openRoute(t *target) {
 	close(p.found)
 	p.found = make(chan struct{})
 	p.updateTargets()
-	p.wg.Go(func() { p.network.logger.Debug("connected to the cluster", "node", t.addr, "leading", r.leads) }) // see warnOnce
+	p.wg.Go(func() { p.cfg.Logger.Debug("connected to the cluster", "node", t.addr, "leading", r.leads) }) // see warnOnce
 }
 
-// callFailed records that a call on l has failed. The route r is the one that the call used, or nil.
+// CallFailed records that a call on l has failed. The route r is the one that the call used, or nil.
 // If the node cannot serve, r ends, so that all of its sessions and watches move together.
-func (p *pool) callFailed(l *link, r *route, e *rpcerror.CallError) {
+func (p *pool) CallFailed(l *link, r *route, e *rpcerror.CallError) {
 	p.update(func() {
 		if isLinkFault(e) {
 			p.setMembers(slices.Concat([]string{e.Metadata[metaLeader]}, strings.Split(e.Metadata[metaNodes], ","), p.members)) // the node may not know all members
@@ -195,7 +223,7 @@ func (p *pool) callFailed(l *link, r *route, e *rpcerror.CallError) {
 			case t.link != l:
 			case isStreamFault(e), isAboutCredentials(e):
 				t.due = true
-			case isLinkFault(e) && (r == nil || r.isOpen()):
+			case isLinkFault(e) && (r == nil || r.IsOpen()):
 				t.rejected, t.unsure = p.now, t.unsure || r != nil
 			}
 		}

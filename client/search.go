@@ -8,14 +8,17 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
+
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // This file gives callers a route or a link, or explains why there is none.
 
-// A search holds the outcome of looking for a route. All callers of [pool.awaitRoute] share it.
+// A search holds the outcome of looking for a route. All callers of [pool.AwaitRoute] share it.
 type search struct {
 	done  chan struct{} // closed when route or err is set
 	route *route
@@ -34,9 +37,9 @@ func (p *pool) conclude(r *route, err error) {
 	close(p.search.done)
 }
 
-// awaitRoute returns the route. During an outage, it returns the latest error without contacting any
+// AwaitRoute returns the route. During an outage, it returns the latest error without contacting any
 // node, so retrying it costs the cluster nothing.
-func (p *pool) awaitRoute(ctx context.Context) (*route, error) {
+func (p *pool) AwaitRoute(ctx context.Context) (*route, error) {
 	p.mu.Lock()
 	s := p.search
 	p.mu.Unlock()
@@ -48,8 +51,8 @@ func (p *pool) awaitRoute(ctx context.Context) (*route, error) {
 	}
 }
 
-// refresh makes sure that awaitRoute does not fail with an error that is out of date.
-func (p *pool) refresh() {
+// Refresh makes sure that AwaitRoute does not fail with an error that is out of date.
+func (p *pool) Refresh() {
 	p.update(func() {
 		if p.search.err != nil {
 			p.search = newSearch()
@@ -64,8 +67,8 @@ func (p *pool) probeAll() {
 	}
 }
 
-// healthyRoute returns the route, or nil if it is missing or slow.
-func (p *pool) healthyRoute() *route {
+// HealthyRoute returns the route, or nil if it is missing or slow.
+func (p *pool) HealthyRoute() *route {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.inOutage() {
@@ -74,8 +77,8 @@ func (p *pool) healthyRoute() *route {
 	return p.route
 }
 
-// nextRoute returns a channel that is closed when there is a new route.
-func (p *pool) nextRoute() <-chan struct{} {
+// NextRoute returns a channel that is closed when there is a new route.
+func (p *pool) NextRoute() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.found
@@ -91,14 +94,14 @@ func (p *pool) links() (links []*link) {
 	return links
 }
 
-// bestLink returns the route and its link. If the route is missing or slow, it returns a nil route and a link to
+// BestLink returns the route and its link. If the route is missing or slow, it returns a nil route and a link to
 // any connected node. That node forwards calls as soon as there is a leader.
-func (p *pool) bestLink(ctx context.Context) (_ *link, r *route, err error) {
-	if r = p.healthyRoute(); r == nil {
+func (p *pool) BestLink(ctx context.Context) (_ *link, r *route, err error) {
+	if r = p.HealthyRoute(); r == nil {
 		if links := p.links(); len(links) > 0 {
 			return links[0], nil, nil
 		}
-		if r, err = p.awaitRoute(ctx); err != nil {
+		if r, err = p.AwaitRoute(ctx); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -119,8 +122,8 @@ func (p *pool) failSearch() {
 	var unverifiable error
 	for _, t := range p.targets {
 		switch r, ok := errors.AsType[*rpcerror.CallError](t.link.err); {
-		case ok && errors.Is(r, ErrForbidden):
-			err = cmp.Or(err, fmt.Errorf("%s: %w: %w", t.addr, ErrForbidden, r))
+		case ok && errors.Is(r, rpcerror.ErrForbidden):
+			err = cmp.Or(err, fmt.Errorf("%s: %w: %w", t.addr, rpcerror.ErrForbidden, r))
 		case ok && r.IsKeyPending():
 			unverifiable = fmt.Errorf("%s: %w", t.addr, r)
 		}
@@ -158,23 +161,23 @@ func (p *pool) responds(t *target) bool {
 	return t.link.status != nil && t.link.err == nil && !p.silentFor(t.link, slowAfter)
 }
 
-// partialResult returns the error of an unfinished search, or nil if no node has responded.
-func (p *pool) partialResult() (err error) {
+// PartialResult returns the error of an unfinished search, or nil if no node has responded.
+func (p *pool) PartialResult() (err error) {
 	p.update(func() {
-		if e := p.unreachable(); e.answered && !p.route.isOpen() {
+		if e := p.unreachable(); e.answered && !p.route.IsOpen() {
 			err = e
 		}
 	})
 	return err
 }
 
-// anyNode calls f on each node in turn, until a call succeeds or fails with a permanent error. If no
+// AnyNode calls f on each node in turn, until a call succeeds or fails with a permanent error. If no
 // connected node can serve, it lets the pool reconnect and tries once more.
-func (p *pool) anyNode(ctx context.Context, f func(context.Context, *link) error) error {
-	p.detectFreeze(true)
+func (p *pool) AnyNode(ctx context.Context, f func(context.Context, grpc.ClientConnInterface) error) error {
+	p.DetectFreeze(true)
 	var searchErr error
 	for retried := false; ; retried = true {
-		e, found := &unreachableError{}, p.nextRoute()
+		e, found := &unreachableError{}, p.NextRoute()
 		for _, l := range p.links() {
 			attempt, cancel := context.WithTimeout(ctx, slowAfter)
 			overdue := time.AfterFunc(stallTimeout, func() { p.checkNetwork(l) })
@@ -200,9 +203,9 @@ func (p *pool) anyNode(ctx context.Context, f func(context.Context, *link) error
 		case retried:
 			return e
 		case slices.ContainsFunc(e.faults, func(f endpointFault) bool { return errors.Is(f.fault, errSilentEndpoint) }):
-			sleepUntil(ctx, found, slowAfter)
+			sleep.Until(ctx, found, slowAfter)
 		}
-		p.refresh()
-		_, searchErr = p.awaitRoute(ctx)
+		p.Refresh()
+		_, searchErr = p.AwaitRoute(ctx)
 	}
 }

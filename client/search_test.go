@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // A witness is a node that only answers Status calls.
@@ -24,6 +25,11 @@ type witness struct {
 
 func (w witness) Status(context.Context, *coordv1.StatusRequest) (*coordv1.StatusResponse, error) {
 	return w.says(), nil
+}
+
+func newTestClock() func() time.Duration {
+	start := time.Now()
+	return func() time.Duration { return time.Since(start) }
 }
 
 // The client waits for a leader that is just founding its cluster. If it used a follower instead,
@@ -53,9 +59,9 @@ func TestFoundingLeaderIsWaitedFor(t *testing.T) {
 			defer srv.Stop()
 		}
 		dial := func(ctx context.Context, addr string) (net.Conn, error) { return at[addr].DialContext(ctx) }
-		p := newPool(network{logger: slog.Default(), dial: dial}, []string{leader, follower})
-		defer p.close()
-		r, err := p.awaitRoute(t.Context())
+		p := newPool(poolConfig{Endpoints: []string{leader, follower}, Dial: dial, Logger: slog.Default(), Now: newTestClock()})
+		defer p.Close()
+		r, err := p.AwaitRoute(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +80,7 @@ func TestAddressesOfANameAreCompared(t *testing.T) {
 		want   error
 	}{
 		"one cluster":  {"a", nil},
-		"two clusters": {"b", ErrWrongCluster},
+		"two clusters": {"b", rpcerror.ErrWrongCluster},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -102,10 +108,10 @@ func TestAddressesOfANameAreCompared(t *testing.T) {
 				lookup := func(context.Context, string) ([]string, error) {
 					return []string{"127.0.0.3", "127.0.0.1", "127.0.0.2"}, nil
 				}
-				p := newPool(network{logger: slog.Default(), dial: dial, lookup: lookup, insecure: true}, []string{"nodes:1"})
-				defer p.close()
+				p := newPool(poolConfig{Endpoints: []string{"nodes:1"}, Dial: dial, Lookup: lookup, Logger: slog.Default(), Now: newTestClock()})
+				defer p.Close()
 				began := time.Now()
-				_, err := p.awaitRoute(t.Context())
+				_, err := p.AwaitRoute(t.Context())
 				if !errors.Is(err, tc.want) {
 					t.Errorf("got %v, want %v", err, tc.want)
 				}

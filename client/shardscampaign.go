@@ -10,6 +10,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // The more cases a select has, the longer the cluster takes to process it. If 100 workers each
@@ -115,7 +117,7 @@ func (w *shardWorker) winOne(ctx context.Context, shards []int, opts selectOptio
 	case errors.Is(err, ErrBusy):
 		w.campaignLoop.Establish()
 	case w.campaignLoop.retry(ctx, new(backOff), err) == nil:
-		sleep(ctx, maxRetryDelay) // a scan is too expensive for a shorter backoff
+		sleep.For(ctx, retry.MaxDelay) // a scan is too expensive for a shorter backoff
 	case ctx.Err() == nil:
 		return campaignResult{err: err}
 	}

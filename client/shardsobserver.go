@@ -92,7 +92,7 @@ func (o *shardObserver) setOwner(shard int, now Leader) {
 
 // list reads the owners of all shards. If it fails with a transient error, the watcher calls it again.
 func (o *shardObserver) list(ctx context.Context) error {
-	ctx, cancel := o.route.bind(ctx)
+	ctx, cancel := o.route.Bind(ctx)
 	defer cancel()
 	listed := slices.Clone(o.owners)
 	for shard := range listed {
@@ -100,7 +100,7 @@ func (o *shardObserver) list(ctx context.Context) error {
 	}
 	req := &coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_ELECTION, Prefix: o.ref.Name, PageSize: listPageSize}
 	for more := true; more; more = req.GetPageToken() != "" {
-		page, err := coordv1.NewInspectServiceClient(o.route.link.cc).ListObjects(ctx, req)
+		page, err := coordv1.NewInspectServiceClient(o.route).ListObjects(ctx, req)
 		if err != nil {
 			return rpcerror.Decode(err)
 		}

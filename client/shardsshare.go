@@ -6,6 +6,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/platform/sleep"
 )
 
 // This file computes how many shards a worker should own.
@@ -158,7 +159,7 @@ func (t *shareTracker) follow(ctx context.Context) error {
 		case t.shares <- share:
 		case <-ctx.Done():
 		}
-		sleep(ctx, time.Duration(len(workers)*len(workers))*listPause)
+		sleep.For(ctx, time.Duration(len(workers)*len(workers))*listPause)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/rpc/retry"
 )
 
 // maxRejoinDelay limits how long a worker waits to register again after its registration is revoked.
@@ -144,7 +146,7 @@ func (w *shardWorker) deregister() *LostError {
 
 // rejoin acquires a new permit after a loss. Meanwhile, it releases the shards whose functions return.
 func (w *shardWorker) rejoin(ctx context.Context, b *backOff, lost *LostError) (permit *hold, err error) {
-	if lost.Held >= maxRetryDelay {
+	if lost.Held >= retry.MaxDelay {
 		b.reset()
 	}
 	done := make(chan struct{})
@@ -177,7 +179,7 @@ func (w *shardWorker) awaitRenewal(ctx context.Context) {
 	s := w.set.session
 	delay := min(s.cfg.ttl/2, maxRejoinDelay)
 	defer time.AfterFunc(delay/2, s.renewNow).Stop()
-	sleepUntil(ctx, s.refusal(ctx), delay)
+	sleep.Until(ctx, s.refusal(ctx), delay)
 }
 
 // serve acquires and releases shards to keep the worker at its target number of shards. It stops on an

@@ -41,27 +41,32 @@ type multiplexer struct {
 	streamMonitor
 }
 
-// retire makes sessions open another multiplexer from now on. m closes when its last session leaves.
-func (m *multiplexer) retire() {
+// unlist makes sessions open another multiplexer from now on.
+func (m *multiplexer) unlist() {
 	m.conn.mu.Lock()
-	if m.route.shared == m {
-		m.route.shared = nil
+	defer m.conn.mu.Unlock()
+	if m.conn.shared[m.route] == m {
+		delete(m.conn.shared, m.route)
 	}
-	m.conn.mu.Unlock()
+}
+
+// retire is like unlist, but also closes m when its last session leaves.
+func (m *multiplexer) retire() {
+	m.unlist()
 	m.Finish()
 }
 
 // openStream opens a stream for one session. The cancel function must cancel ctx, which closes the stream.
 func (c *conn) openStream(ctx context.Context, cancel func(error), r *route) (opStream, error) {
-	if !r.leads {
-		stream, err := coordv1.NewSessionServiceClient(r.link.cc).Attach(ctx)
+	if !r.Leads() {
+		stream, err := coordv1.NewSessionServiceClient(r).Attach(ctx)
 		return ownStream{stream, &streamMonitor{conn: c, route: r, abort: func() { cancel(errSilentStream) }}}, err
 	}
 	c.mu.Lock()
-	if r.shared == nil {
-		r.shared = c.startShared(r)
+	if c.shared[r] == nil {
+		c.shared[r] = c.startShared(r)
 	}
-	shared := r.shared
+	shared := c.shared[r]
 	c.mu.Unlock()
 	stream, err := shared.Open()
 	if errors.Is(err, multistream.ErrClosed) { // it has just been retired
@@ -75,7 +80,7 @@ func (c *conn) openStream(ctx context.Context, cancel func(error), r *route) (op
 }
 
 func (c *conn) startShared(r *route) *multiplexer {
-	ctx, cancel := context.WithCancel(r.ctx)
+	ctx, cancel := context.WithCancel(r.Context())
 	m := &multiplexer{Link: multistream.New(), streamMonitor: streamMonitor{conn: c, route: r}}
 	m.abort = func() {
 		m.retire()
@@ -90,7 +95,7 @@ func (c *conn) startShared(r *route) *multiplexer {
 // the route ends.
 func (c *conn) runShared(ctx context.Context, cancel func(), r *route, shared *multiplexer) {
 	defer cancel()
-	stream, err := coordv1.NewSessionServiceClient(r.link.cc).AttachMany(ctx)
+	stream, err := coordv1.NewSessionServiceClient(r).AttachMany(ctx)
 	if err == nil {
 		c.wg.Go(func() {
 			defer cancel()                                             // unblocks Recv
@@ -106,11 +111,7 @@ func (c *conn) runShared(ctx context.Context, cancel func(), r *route, shared *m
 			}
 		}
 	}
-	c.mu.Lock()
-	if r.shared == shared {
-		r.shared = nil // the next session opens another one, unless the route has ended
-	}
-	c.mu.Unlock()
+	shared.unlist()
 	shared.Close(err)
 }
 

@@ -3,8 +3,11 @@ package client
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
+
+	"coordd.dev/internal/platform/sleep"
 )
 
 // This file detects a stream that has died although its link works. A gRPC proxy forwards each call separately, so
@@ -20,7 +23,7 @@ const (
 	silencePeriod    = 2 * time.Second // in a small fleet with a fast cluster
 	maxSilencePeriod = 30 * time.Second
 
-	// A link is transferring a large message if activity.partial changes by minTransferBytes in one period. That
+	// A link is transferring a large message if its PartialBytes changes by minTransferBytes in one period. That
 	// excuses a silent stream for at most maxTransferTime.
 	minTransferBytes = 4 << 10
 	maxTransferTime  = 5 * time.Minute
@@ -40,24 +43,27 @@ type streamMonitor struct {
 
 // scale extends a timeout if the cluster is slow or the fleet is large.
 func (m *streamMonitor) scale(timeout time.Duration) time.Duration {
-	return m.conn.latency.scale(timeout) + m.route.spread + time.Duration(newJitter()*float64(m.route.spread))
+	spread := m.route.Spread()
+	return m.conn.latency.scale(timeout) + spread*3/2 + rand.N(spread/2+1)
 }
 
 // abortIfDead is called when the response with the given number is overdue. It returns when that response has arrived,
 // ctx is done, or it has aborted the stream. linkResponds reports whether a new call is answered within a timeout.
 func (m *streamMonitor) abortIfDead(ctx context.Context, response uint64, period time.Duration, linkResponds func(time.Duration) bool) (aborted bool) {
-	l, pool := m.route.link, m.conn.pool
+	l := m.route.Link()
 	silent := func() bool { return ctx.Err() == nil && m.responses.Load() < response }
 	for start := time.Now(); silent(); {
 		responds := linkResponds(period)
-		before := l.activity.partial.Load()
-		sleep(ctx, period)
-		moved := l.activity.partial.Load() - before
+		before := l.PartialBytes()
+		sleep.For(ctx, period)
+		moved := l.PartialBytes() - before
 		switch {
 		case !responds:
 			period = max(period, min(2*period, maxSilencePeriod))
 		case silent() && (max(moved, -moved) < minTransferBytes || time.Since(start) > maxTransferTime):
-			pool.update(func() { pool.warnOnce("reopening a stream that stopped responding", "endpoint", l.addr) })
+			if message := "reopening a stream that stopped responding"; m.conn.warnings.isNew(message, []any{l.Addr()}) {
+				m.conn.network.Logger.Warn(message, "endpoint", l.Addr())
+			}
 			m.abort()
 			return true
 		}

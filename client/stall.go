@@ -7,14 +7,12 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// stallTimeout is how long a session waits for a response before checking the node's health with
-// [pool.suspect]. The session does not repeat the check until it sends another frame, because a long
-// silence is normal while a call is waiting for a lock.
-const stallTimeout = 500 * time.Millisecond
-
 // A stallDetector detects when the server stops responding on a stream. It compares the sequence
 // number of the last operation sent with the last one that the server acknowledged. As long as the
 // server is behind, the detector expects another response.
+//
+// The detector reports only one stall until the session sends another frame, because a long silence is normal
+// while a call is waiting for a lock.
 type stallDetector struct {
 	clock   *clock
 	suspect func() // called when the server stalls

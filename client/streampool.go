@@ -31,15 +31,15 @@ type streamPool struct {
 	closed   bool
 }
 
-// streamInterceptor attaches the cluster ID to a stream and chooses its connection. The stream counts
+// NewStream implements [grpc.ClientConnInterface]. It chooses the stream's connection, and the stream counts
 // against that connection until ctx is done.
-func (l *link) streamInterceptor(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (l *link) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	carrier, err := l.streams.reserve(l, method)
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { l.streams.release(l, carrier) })
-	stream, err := open(l.withCluster(ctx, method), desc, carrier.cc, method, opts...)
+	stream, err := carrier.cc.NewStream(l.withCluster(ctx, method), desc, method, opts...)
 	if carrier != l && status.Code(err) == codes.Unavailable { // returning Unavailable would end the route
 		return nil, status.Errorf(codes.ResourceExhausted, "open another connection to %s: %v", l.addr, carrier.fault(err))
 	}
@@ -65,7 +65,7 @@ func (p *streamPool) reserve(owner *link, method string) (*link, error) {
 			return l, nil
 		}
 	}
-	l, err := owner.network.link(owner.addr) // does not block
+	l, err := openLink(owner.cfg, owner.addr) // does not block
 	if err == nil {
 		p.overflow[l], l.activity.partial = 1, owner.activity.partial
 	}
@@ -74,9 +74,6 @@ func (p *streamPool) reserve(owner *link, method string) (*link, error) {
 
 // hasRoomForPoll reports whether the stream limit is high enough for a long poll to run without blocking other calls.
 func (p *streamPool) hasRoomForPoll() bool { return p.limit.get() > 2 }
-
-// isProxied reports whether the stream limit is typical of a proxy rather than a node.
-func (p *streamPool) isProxied() bool { return p.limit.get() <= 1024 }
 
 // release undoes reserve.
 func (p *streamPool) release(owner, carrier *link) {
@@ -146,7 +143,7 @@ type limitCredentials struct {
 
 func (c limitCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	// Use the current certificates, because a link can outlive them.
-	conn, info, err := transportCredentials(c.link.network.tlsConfig()).ClientHandshake(ctx, authority, raw)
+	conn, info, err := transportCredentials(c.link.cfg.currentTLS()).ClientHandshake(ctx, authority, raw)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/platform/sleep"
 )
 
 // pingDelay is how long a session waits for a response before it tests its stream with a RenewFrame.
@@ -91,7 +92,7 @@ func (s *session) expectResponse() {
 		}
 		if n.request() != nil {
 			s.wakeSender()
-			sleep(n.ctx, m.scale(stallTimeout))
+			sleep.For(n.ctx, m.scale(stallTimeout))
 		}
 		s.conn.checkStream(n.ctx, m, next)
 	})
@@ -110,7 +111,7 @@ func (c *conn) checkStream(ctx context.Context, m *streamMonitor, response uint6
 	commits := func(timeout time.Duration) bool {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		_, err := coordv1.NewSessionServiceClient(m.route.link.cc).Renew(ctx, pingRequest())
+		_, err := coordv1.NewSessionServiceClient(m.route).Renew(ctx, pingRequest())
 		return err == nil
 	}
 	if m.abortIfDead(ctx, response, period, commits) {

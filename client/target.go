@@ -9,6 +9,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/retry"
 )
 
 const (
@@ -55,9 +56,9 @@ func (p *pool) addTarget(addr string, endpoint bool) {
 
 // connect opens a link to t and begins to probe it.
 func (p *pool) connect(t *target) *link {
-	n := p.network
-	n.dial = p.dialHedged
-	l := n.newLink(t.addr)
+	cfg := p.cfg
+	cfg.Dial = p.dialHedged
+	l := newLink(cfg, t.addr)
 	l.cluster, l.connected = &p.header, func() { p.update(func() {}) }
 	p.startProbe(t, l)
 	return l
@@ -113,13 +114,13 @@ func (p *pool) isProbeDue(t *target) bool {
 	case l.awaiting && !t.unsure: // the node reports a new leader without being probed, unless the connection is dead
 		return p.inOutage() && p.elapsed(later(l.checked, p.outageSince), backoff(slowAfter, unresponsiveAfter)+2*p.patience(l))
 	case !p.inOutage() && l.isJoining() && p.isOwn(t):
-		return p.elapsed(l.checked, backoff(maxElectionDelay+p.patience(l), probeInterval))
+		return p.elapsed(l.checked, backoff(retry.MaxElectionDelay+p.patience(l), probeInterval))
 	case !p.inOutage():
 		return p.elapsed(l.checked, backoff(stableAfter, probeInterval))
 	case l.closed && p.leader.known: // if this node is elected, the other nodes will report it
-		return p.elapsed(l.checked, backoff(maxRetryDelay/2, maxRetryDelay))
+		return p.elapsed(l.checked, backoff(retry.MaxDelay/2, retry.MaxDelay))
 	}
-	return p.elapsed(l.checked, backoff(4*minRetryDelay, maxRetryDelay))
+	return p.elapsed(l.checked, backoff(4*retry.MinDelay, retry.MaxDelay))
 }
 
 // isNewsOverdue reports whether the follower at l should have reported a new leader by now. This is the case if the
@@ -196,7 +197,7 @@ func (p *pool) isBalanced(t *target) bool {
 	case t.link.moved, !p.own.Matches(endpoint.ClusterOf(t.last)):
 		return true
 	case t.last == nil: // a list of three or more endpoints presumably names individual nodes
-		return t.endpoint && len(p.endpoints) < 3
+		return t.endpoint && len(p.cfg.Endpoints) < 3
 	case t.advertised == t.addr:
 		return false
 	}
@@ -252,8 +253,8 @@ func (p *pool) dialHedged(ctx context.Context, addr string) (net.Conn, error) {
 		defer close(done)
 		for ctx.Err() == nil {
 			attempt, stop := context.WithTimeout(ctx, slowAfter)
-			if p.healthyRoute() == nil {
-				if conn, err := p.network.dial(attempt, addr); err == nil {
+			if p.HealthyRoute() == nil {
+				if conn, err := p.cfg.Dial(attempt, addr); err == nil {
 					hedged = conn
 					cancel()
 				}
@@ -262,7 +263,7 @@ func (p *pool) dialHedged(ctx context.Context, addr string) (net.Conn, error) {
 			stop()
 		}
 	})
-	conn, err := p.network.dial(ctx, addr)
+	conn, err := p.cfg.Dial(ctx, addr)
 	if cancel(); !hedge.Stop() {
 		<-done
 	}
@@ -275,10 +276,11 @@ func (p *pool) dialHedged(ctx context.Context, addr string) (net.Conn, error) {
 	return hedged, nil
 }
 
-// hasMoved reports whether l's host name no longer resolves to the address that l is connected to.
-func (n network) hasMoved(ctx context.Context, l *link) bool {
+// hasMoved reports whether l's host name no longer resolves to the address that l is connected to. The
+// pool then redials, because a node without a leader might otherwise keep its clients from its replacement forever.
+func (p *pool) hasMoved(ctx context.Context, l *link) bool {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	addrs, accepted := n.resolve(ctx, l.addr), l.accepted.Load()
+	addrs, accepted := p.resolve(ctx, l.addr), l.accepted.Load()
 	return len(addrs) > 0 && accepted != nil && !slices.Contains(addrs, accepted.remote)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	maxClockInterval = time.Second           // maximum delay in detecting a clock jump
+	maxClockInterval = freezeInterval        // maximum delay in detecting a clock jump
 	minClockJump     = 10 * time.Millisecond // smaller than any lease safety margin
 )
 
@@ -29,7 +29,7 @@ func (c *conn) watchClock(ctx context.Context) {
 			c.mu.Unlock()
 		case <-t.C:
 		}
-		c.pool.detectFreeze(false)
+		c.pool.DetectFreeze(false)
 		suspended := c.clock.suspended()
 		if suspended-seen < minClockJump {
 			continue
@@ -94,17 +94,5 @@ func (s *session) queueRenewal(get func(now time.Duration) (clientsession.Lease,
 	s.mu.Unlock()
 	if renew {
 		s.conn.renewals.add(dueLease{s, lease})
-	}
-}
-
-// sleep returns after d, or when ctx is done.
-func sleep(ctx context.Context, d time.Duration) { sleepUntil(ctx, nil, d) }
-
-// sleepUntil is like sleep, but also returns when event is closed.
-func sleepUntil(ctx context.Context, event <-chan struct{}, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-event:
-	case <-ctx.Done():
 	}
 }

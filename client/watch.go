@@ -10,6 +10,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/rpc/rpcerror"
 )
 
@@ -107,7 +108,7 @@ type watcher struct {
 func newWatcher(s *session, ref Ref) watcher {
 	return watcher{
 		ref: ref, conn: s.conn, timeout: watchTimeout, loop: s.newLoop("watch " + ref.String()),
-		outage: outageLog{logger: s.cfg.network.logger.With(ref.Kind.String(), ref.Name)},
+		outage: outageLog{logger: s.cfg.network.Logger.With(ref.Kind.String(), ref.Name)},
 	}
 }
 
@@ -120,7 +121,7 @@ func (w *watcher) startOver() error {
 // run watches until the error policy ends the call. It returns nil if the user breaks out of the loop.
 func (w *watcher) run(ctx context.Context) error {
 	defer w.outage.stop()
-	w.conn.pool.refresh()
+	w.conn.pool.Refresh()
 	for b := new(backOff); ; {
 		received, err := w.watchOnce(ctx)
 		if received {
@@ -157,12 +158,12 @@ func (w *watcher) run(ctx context.Context) error {
 // watchOnce opens a stream and handles its responses until it ends. It reports whether it handled any
 // response successfully.
 func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
-	via, err := w.conn.pool.awaitRoute(ctx)
+	via, err := w.conn.pool.AwaitRoute(ctx)
 	if err != nil {
 		return false, err
 	}
 	w.route = via
-	ctx, cancel := via.bind(ctx)
+	ctx, cancel := via.Bind(ctx)
 	defer cancel()
 	req := &coordv1.WatchRequest{Kind: coordv1.Kind(w.ref.Kind), Name: w.ref.Name}
 	if w.isPrefix {
@@ -172,7 +173,7 @@ func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
 		req.After = new(w.revision)
 	}
 	monitor := &streamMonitor{conn: w.conn, route: via, abort: cancel}
-	stream, err := coordv1.NewInspectServiceClient(via.link.cc).Watch(ctx, req)
+	stream, err := coordv1.NewInspectServiceClient(via).Watch(ctx, req)
 	for err == nil && !w.stopped {
 		var resp *coordv1.WatchResponse
 		if resp, err = w.receive(ctx, stream, monitor); err == nil {
@@ -188,14 +189,14 @@ func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
 	if err == nil {
 		return received, nil
 	}
-	if ctx.Err() != nil && via.isOpen() { // aborted; a node responds to a new watch at once, unless it is overloaded
+	if ctx.Err() != nil && via.IsOpen() { // aborted; a node responds to a new watch at once, unless it is overloaded
 		if w.timeout = min(2*w.timeout, maxSilencePeriod); received {
 			w.timeout = silencePeriod
 		}
 	}
 	r := rpcerror.Decode(err)
 	if ctx.Err() == nil && !r.IsPermanent() {
-		w.conn.pool.callFailed(via.link, via, r)
+		w.conn.pool.CallFailed(via.Link(), via, r)
 	}
 	return received, r
 }
@@ -207,8 +208,8 @@ func (w *watcher) receive(ctx context.Context, stream coordv1.InspectService_Wat
 	defer m.responses.Add(1)
 	defer time.AfterFunc(timeout, func() {
 		// A watch needs no call of its own to test the link, because the pool probes an idle link anyway.
-		for ctx.Err() == nil && m.route.link.activity.last().Before(due) {
-			sleep(ctx, time.Second)
+		for ctx.Err() == nil && m.route.Link().LastActivity().Before(due) {
+			sleep.For(ctx, time.Second)
 		}
 		m.abortIfDead(ctx, next, m.scale(silencePeriod), func(time.Duration) bool { return true })
 	}).Stop()
@@ -235,7 +236,7 @@ func (o *outageLog) begin() {
 	ctx, cancel := context.WithCancel(context.Background())
 	o.cancel = cancel
 	o.wg.Go(func() {
-		if sleep(ctx, outageLogDelay); ctx.Err() == nil {
+		if sleep.For(ctx, outageLogDelay); ctx.Err() == nil {
 			o.logged = true
 			o.logger.Warn("observer disconnected from the cluster", "connected", false)
 		}

@@ -40,6 +40,6 @@ func (s *session) awaitWithdrawal(ctx context.Context, open *counter) {
 // ends them without a response from the cluster.
 func (s *session) warnUnlessWithdrawn(ended bool, l *lease) {
 	if !ended || !l.validAt(s.clock.now()) {
-		s.cfg.network.logger.Warn("a job may be delayed until the lease expires, and lose an attempt", "err", retry.ErrNotWithdrawn)
+		s.cfg.network.Logger.Warn("a job may be delayed until the lease expires, and lose an attempt", "err", retry.ErrNotWithdrawn)
 	}
 }

@@ -57,7 +57,7 @@ func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context
 	}
 	w := &worker[T]{
 		f: f, loop: ch.session.newLoop("work on " + ch.ref.String()),
-		pace: newPacer(ch.cfg.maxWorkerBackoff, ch.session.cfg.network.logger.With("channel", ch.ref.Name)),
+		pace: newPacer(ch.cfg.maxWorkerBackoff, ch.session.cfg.network.Logger.With("channel", ch.ref.Name)),
 	}
 	w.channel.Store(ch)
 	w.taking, w.stop = context.WithCancel(ctx)

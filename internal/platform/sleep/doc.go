@@ -1,3 +1,3 @@
-// Package sleep pauses a goroutine of the server or the node in a way that a context can interrupt.
+// Package sleep pauses a goroutine in a way that a context can interrupt.
 // It does not decide how long to pause: backoff and retry policies belong to its callers.
 package sleep
