@@ -13,7 +13,7 @@ test-rounds: ## the part of test-system that repeats the most expensive quick te
 	@$(QUICKTEST) -count=1 -run '$(ROUNDS)' $(QUICK)
 
 # The packages whose goroutines interact on the path of a call.
-CONCURRENT := ./client ./internal/rpc/multistream ./internal/frontend/redis ./internal/server ./internal/server/keys \
+CONCURRENT := ./client ./internal/rpc/pool ./internal/rpc/multistream ./internal/frontend/redis ./internal/server ./internal/server/keys \
 	./internal/server/replica ./internal/server/stream ./raftstore ./raftstore/hraft
 
 # The race detector has nothing to find in packages without goroutines, or in tests that mainly read source or run

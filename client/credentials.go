@@ -9,6 +9,7 @@ import (
 
 	"coordd.dev/internal/rpc/certs"
 	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/pool"
 )
 
 // TLSFiles specifies the PEM files used by [WithTLSFiles].
@@ -47,7 +48,7 @@ func (n *network) openTLSFiles() (err error) {
 // noteCredentialsFault records err if it is a token or certificate error. Other errors do not erase the recorded
 // error, because on a slow network, attempts alternate between being rejected and timing out.
 func (s *session) noteCredentialsFault(err error) {
-	if text := credentialsFault(err); text != "" {
+	if text := pool.CredentialsFault(err); text != "" {
 		s.rejection.Store(&text)
 	}
 }

@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/rpc/pool"
 )
 
 // waitWhileIdle delays the Attach of a session that holds locks but has no pending calls. It returns early if the
 // session makes a call or the route ends. Unless renewals are slow, the delay is shorter than the TTL, because a
 // client must release a revoked hold within one TTL.
-func (s *session) waitWhileIdle(ctx context.Context, via *route) {
+func (s *session) waitWhileIdle(ctx context.Context, via *pool.Route) {
 	defer via.Use()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

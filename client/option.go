@@ -17,6 +17,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/platform/logqueue"
+	"coordd.dev/internal/rpc/pool"
 )
 
 const (
@@ -46,7 +47,7 @@ type config struct {
 
 // network is the part of the configuration shared by all sessions on a connection.
 type network struct {
-	poolConfig
+	pool.Config
 	files       *TLSFiles // from WithTLSFiles, or nil
 	insecure    bool
 	named       *string // from WithCluster, or nil
@@ -187,7 +188,7 @@ func defaults() config {
 			"host": strings.ToValidUTF8(host, "\uFFFD"),
 			"pid":  strconv.Itoa(os.Getpid()),
 		},
-		network: network{poolConfig: poolConfig{
+		network: network{Config: pool.Config{
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, "tcp", addr)
 			},

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/rpc/pool"
 	"coordd.dev/internal/rpc/rpcerror"
 )
 
@@ -70,7 +71,7 @@ func (c *conn) ping(ctx context.Context) error {
 			return err
 		}
 		attempt, cancel := via.Bind(ctx)
-		slow := time.AfterFunc(stallTimeout, func() { c.pool.Suspect(via.Link()) })
+		slow := time.AfterFunc(pool.StallTimeout, func() { c.pool.Suspect(via.Link()) })
 		_, err = c.callRenew(attempt, via.Link(), via, pingRequest())
 		slow.Stop()
 		cancel()

@@ -12,6 +12,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/multistream"
+	"coordd.dev/internal/rpc/pool"
 )
 
 // Sessions on a connection are multiplexed over one gRPC stream. This allows their messages to be
@@ -57,7 +58,7 @@ func (m *multiplexer) retire() {
 }
 
 // openStream opens a stream for one session. The cancel function must cancel ctx, which closes the stream.
-func (c *conn) openStream(ctx context.Context, cancel func(error), r *route) (opStream, error) {
+func (c *conn) openStream(ctx context.Context, cancel func(error), r *pool.Route) (opStream, error) {
 	if !r.Leads() {
 		stream, err := coordv1.NewSessionServiceClient(r).Attach(ctx)
 		return ownStream{stream, &streamMonitor{conn: c, route: r, abort: func() { cancel(errSilentStream) }}}, err
@@ -79,7 +80,7 @@ func (c *conn) openStream(ctx context.Context, cancel func(error), r *route) (op
 	return s, nil
 }
 
-func (c *conn) startShared(r *route) *multiplexer {
+func (c *conn) startShared(r *pool.Route) *multiplexer {
 	ctx, cancel := context.WithCancel(r.Context())
 	m := &multiplexer{Link: multistream.New(), streamMonitor: streamMonitor{conn: c, route: r}}
 	m.abort = func() {
@@ -93,7 +94,7 @@ func (c *conn) startShared(r *route) *multiplexer {
 
 // runShared relays messages between the multiplexer and the node. It returns when one of them fails or
 // the route ends.
-func (c *conn) runShared(ctx context.Context, cancel func(), r *route, shared *multiplexer) {
+func (c *conn) runShared(ctx context.Context, cancel func(), r *pool.Route, shared *multiplexer) {
 	defer cancel()
 	stream, err := coordv1.NewSessionServiceClient(r).AttachMany(ctx)
 	if err == nil {

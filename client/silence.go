@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/rpc/pool"
 )
 
 // This file detects a stream that has died although its link works. A gRPC proxy forwards each call separately, so
@@ -34,7 +35,7 @@ var errSilentStream = errors.New("the stream stopped responding")
 // A streamMonitor counts the responses on one gRPC stream, and aborts the stream if it is dead.
 type streamMonitor struct {
 	conn  *conn
-	route *route
+	route *pool.Route
 	abort func()
 
 	responses atomic.Uint64

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/rpc/pool"
 )
 
 // A stallDetector detects when the server stops responding on a stream. It compares the sequence
@@ -29,7 +30,7 @@ type stallDetector struct {
 // newStallDetector returns a stallDetector that works until stop is called.
 func newStallDetector(c *clock, suspect func()) *stallDetector {
 	d := &stallDetector{clock: c, suspect: suspect}
-	d.timer = time.AfterFunc(stallTimeout, d.check)
+	d.timer = time.AfterFunc(pool.StallTimeout, d.check)
 	d.timer.Stop()
 	return d
 }
@@ -55,7 +56,7 @@ func (d *stallDetector) frameSent(f clientsession.Frame) {
 	d.reported = false
 	if !d.timerRuns {
 		d.timerRuns = true
-		d.timer.Reset(stallTimeout)
+		d.timer.Reset(pool.StallTimeout)
 	}
 }
 
@@ -78,10 +79,10 @@ func (d *stallDetector) check() {
 	now := d.now()
 	d.mu.Lock()
 	waited := now - d.waitingSince
-	d.timerRuns = d.waitingSince != 0 && waited < stallTimeout
+	d.timerRuns = d.waitingSince != 0 && waited < pool.StallTimeout
 	stalled := d.waitingSince != 0 && !d.timerRuns
 	if d.timerRuns {
-		d.timer.Reset(stallTimeout - waited)
+		d.timer.Reset(pool.StallTimeout - waited)
 	}
 	d.reported = d.reported || stalled
 	d.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/rpc/pool"
 )
 
 // pingDelay is how long a session waits for a response before it tests its stream with a RenewFrame.
@@ -27,7 +28,7 @@ type streamRenewer struct {
 
 // reserve prepares a renewal on the route r, and returns the channel that receives the response. It returns nil if
 // the stream cannot be used for this renewal.
-func (n *streamRenewer) reserve(r *route, session uint64) <-chan coordv1.Renewal {
+func (n *streamRenewer) reserve(r *pool.Route, session uint64) <-chan coordv1.Renewal {
 	if n == nil || n.monitor.route != r || n.session != session || n.busy.Swap(false) {
 		return nil
 	}
@@ -51,7 +52,7 @@ func (n *streamRenewer) deliver(r coordv1.Renewal) {
 }
 
 // renewOnStream renews d on its session's stream, and applies the result. It returns false if it has sent nothing.
-func (c *conn) renewOnStream(ctx context.Context, r *route, d dueLease) bool {
+func (c *conn) renewOnStream(ctx context.Context, r *pool.Route, d dueLease) bool {
 	s := d.session
 	n := s.renewer.Load()
 	response := n.reserve(r, d.lease.Session)
@@ -92,7 +93,7 @@ func (s *session) expectResponse() {
 		}
 		if n.request() != nil {
 			s.wakeSender()
-			sleep.For(n.ctx, m.scale(stallTimeout))
+			sleep.For(n.ctx, m.scale(pool.StallTimeout))
 		}
 		s.conn.checkStream(n.ctx, m, next)
 	})

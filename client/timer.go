@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/rpc/pool"
 )
 
 const (
-	maxClockInterval = freezeInterval        // maximum delay in detecting a clock jump
+	maxClockInterval = pool.FreezeInterval   // maximum delay in detecting a clock jump
 	minClockJump     = 10 * time.Millisecond // smaller than any lease safety margin
 )
 

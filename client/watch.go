@@ -11,6 +11,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/platform/sleep"
+	"coordd.dev/internal/rpc/pool"
 	"coordd.dev/internal/rpc/rpcerror"
 )
 
@@ -89,7 +90,7 @@ type watcher struct {
 	isPrefix bool // watch all objects whose names start with ref.Name
 	conn     *conn
 	loop     *loop
-	route    *route // used by the most recent stream
+	route    *pool.Route // used by the most recent stream
 	outage   outageLog
 	timeout  time.Duration // for the next response
 

@@ -17,7 +17,7 @@ func procedureBugs() []bug {
 			"internal/server/membership/upgrade.go", "min(t.cfg.InitialVersion(), machine.Version)", "uint64(0)",
 		}}},
 		{"procedure-leftover", "an old node keeps new clients from using the recovered cluster", catcher + "recover", []edit{{
-			"client/owncluster.go", "endpoint.WithoutLeftovers(append(resolved, nodes...))", "append(resolved, nodes...)",
+			"internal/rpc/pool/owncluster.go", "endpoint.WithoutLeftovers(append(resolved, nodes...))", "append(resolved, nodes...)",
 		}}},
 	}
 }

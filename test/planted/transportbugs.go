@@ -4,11 +4,11 @@ package main
 func transportBugs() []bug {
 	return []bug{
 		{"slow-connect", "the client abandons every connection attempt after a second", clusterSimulation + " mutex", []edit{{
-			"client/link.go", "conn, err = l.cfg.Dial(ctx, l.addr)", "ctx, cancel := context.WithTimeout(ctx, time.Second)\ndefer cancel()\nconn, err = l.cfg.Dial(ctx, l.addr)",
+			"internal/rpc/pool/link.go", "conn, err = l.cfg.Dial(ctx, l.addr)", "ctx, cancel := context.WithTimeout(ctx, time.Second)\ndefer cancel()\nconn, err = l.cfg.Dial(ctx, l.addr)",
 		}}},
 		{"fleet-reconnect-storm", "the client reconnects to every node in a failover, and to any node that is slow", clusterSimulation + " fleet", []edit{
-			{"client/route.go", "r.end()\n", "r.end()\nfor _, t := range p.targets { p.discard(t.link); t.link = p.connect(t) }\n"},
-			{"client/target.go", "maintain(t *target) {\n", "maintain(t *target) {\n" +
+			{"internal/rpc/pool/route.go", "r.end()\n", "r.end()\nfor _, t := range p.targets { p.discard(t.link); t.link = p.connect(t) }\n"},
+			{"internal/rpc/pool/target.go", "maintain(t *target) {\n", "maintain(t *target) {\n" +
 				"if t.link.status != nil && p.silentFor(t.link, slowAfter) { p.discard(t.link); t.link = p.connect(t) }\n"},
 		}},
 		{"fleet-unlimited-handshakes", "a node computes all TLS handshakes at once", clusterSimulation + " fleet", []edit{{

@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"cmp"
@@ -18,10 +18,10 @@ import (
 
 // This file gives callers a route or a link, or explains why there is none.
 
-// A search holds the outcome of looking for a route. All callers of [pool.AwaitRoute] share it.
+// A search holds the outcome of looking for a route. All callers of [Pool.AwaitRoute] share it.
 type search struct {
 	done  chan struct{} // closed when route or err is set
-	route *route
+	route *Route
 	err   error
 }
 
@@ -29,7 +29,7 @@ func newSearch() *search { return &search{done: make(chan struct{})} }
 
 // conclude publishes the result of the current search. If that search already has a result, the new one replaces
 // it.
-func (p *pool) conclude(r *route, err error) {
+func (p *Pool) conclude(r *Route, err error) {
 	if p.search.route != nil || p.search.err != nil {
 		p.search = newSearch()
 	}
@@ -39,7 +39,7 @@ func (p *pool) conclude(r *route, err error) {
 
 // AwaitRoute returns the route. During an outage, it returns the latest error without contacting any
 // node, so retrying it costs the cluster nothing.
-func (p *pool) AwaitRoute(ctx context.Context) (*route, error) {
+func (p *Pool) AwaitRoute(ctx context.Context) (*Route, error) {
 	p.mu.Lock()
 	s := p.search
 	p.mu.Unlock()
@@ -52,7 +52,7 @@ func (p *pool) AwaitRoute(ctx context.Context) (*route, error) {
 }
 
 // Refresh makes sure that AwaitRoute does not fail with an error that is out of date.
-func (p *pool) Refresh() {
+func (p *Pool) Refresh() {
 	p.update(func() {
 		if p.search.err != nil {
 			p.search = newSearch()
@@ -61,14 +61,14 @@ func (p *pool) Refresh() {
 	})
 }
 
-func (p *pool) probeAll() {
+func (p *Pool) probeAll() {
 	for _, t := range p.targets {
 		t.due, t.unsure = true, true
 	}
 }
 
 // HealthyRoute returns the route, or nil if it is missing or slow.
-func (p *pool) HealthyRoute() *route {
+func (p *Pool) HealthyRoute() *Route {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.inOutage() {
@@ -78,14 +78,14 @@ func (p *pool) HealthyRoute() *route {
 }
 
 // NextRoute returns a channel that is closed when there is a new route.
-func (p *pool) NextRoute() <-chan struct{} {
+func (p *Pool) NextRoute() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.found
 }
 
 // links returns the usable links, best first.
-func (p *pool) links() (links []*link) {
+func (p *Pool) links() (links []*Link) {
 	p.update(func() {
 		for _, t := range p.ranked() {
 			links = append(links, t.link)
@@ -96,7 +96,7 @@ func (p *pool) links() (links []*link) {
 
 // BestLink returns the route and its link. If the route is missing or slow, it returns a nil route and a link to
 // any connected node. That node forwards calls as soon as there is a leader.
-func (p *pool) BestLink(ctx context.Context) (_ *link, r *route, err error) {
+func (p *Pool) BestLink(ctx context.Context) (_ *Link, r *Route, err error) {
 	if r = p.HealthyRoute(); r == nil {
 		if links := p.links(); len(links) > 0 {
 			return links[0], nil, nil
@@ -110,7 +110,7 @@ func (p *pool) BestLink(ctx context.Context) (_ *link, r *route, err error) {
 
 // failSearch publishes an error that explains why no node can serve. Authentication errors take precedence over
 // outages, because every node will reject the same credentials.
-func (p *pool) failSearch() {
+func (p *Pool) failSearch() {
 	unreachable := p.unreachable()
 	var err error
 	if unreachable.otherCluster && !slices.ContainsFunc(p.targets, p.provesOwnAlive) {
@@ -132,8 +132,8 @@ func (p *pool) failSearch() {
 }
 
 // unreachable returns what is known about each endpoint so far.
-func (p *pool) unreachable() *unreachableError {
-	e := &unreachableError{otherCluster: len(p.foreignNodes()) > 0, wasConnected: p.route != nil}
+func (p *Pool) unreachable() *UnreachableError {
+	e := &UnreachableError{otherCluster: len(p.foreignNodes()) > 0, wasConnected: p.route != nil}
 	for _, t := range p.targets {
 		fault := cmp.Or(t.link.err, errSilentEndpoint)
 		switch st := t.link.status; {
@@ -152,17 +152,17 @@ func (p *pool) unreachable() *unreachableError {
 
 // provesOwnAlive reports whether t's node responds as part of the client's cluster. A node that is waiting to be
 // added, possibly to a restored cluster, has no cluster ID and proves nothing.
-func (p *pool) provesOwnAlive(t *target) bool {
+func (p *Pool) provesOwnAlive(t *target) bool {
 	return p.responds(t) && p.isOwn(t) && t.link.status.GetClusterId() != ""
 }
 
 // responds reports whether the status of t's link is current.
-func (p *pool) responds(t *target) bool {
+func (p *Pool) responds(t *target) bool {
 	return t.link.status != nil && t.link.err == nil && !p.silentFor(t.link, slowAfter)
 }
 
 // PartialResult returns the error of an unfinished search, or nil if no node has responded.
-func (p *pool) PartialResult() (err error) {
+func (p *Pool) PartialResult() (err error) {
 	p.update(func() {
 		if e := p.unreachable(); e.answered && !p.route.IsOpen() {
 			err = e
@@ -173,14 +173,14 @@ func (p *pool) PartialResult() (err error) {
 
 // AnyNode calls f on each node in turn, until a call succeeds or fails with a permanent error. If no
 // connected node can serve, it lets the pool reconnect and tries once more.
-func (p *pool) AnyNode(ctx context.Context, f func(context.Context, grpc.ClientConnInterface) error) error {
+func (p *Pool) AnyNode(ctx context.Context, f func(context.Context, grpc.ClientConnInterface) error) error {
 	p.DetectFreeze(true)
 	var searchErr error
 	for retried := false; ; retried = true {
-		e, found := &unreachableError{}, p.NextRoute()
+		e, found := &UnreachableError{}, p.NextRoute()
 		for _, l := range p.links() {
 			attempt, cancel := context.WithTimeout(ctx, slowAfter)
-			overdue := time.AfterFunc(stallTimeout, func() { p.checkNetwork(l) })
+			overdue := time.AfterFunc(StallTimeout, func() { p.checkNetwork(l) })
 			err := f(attempt, l)
 			overdue.Stop()
 			cancel()

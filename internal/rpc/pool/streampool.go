@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"context"
@@ -27,13 +27,13 @@ type streamPool struct {
 
 	mu       sync.Mutex
 	own      int64           // streams on the link's own connection
-	overflow map[*link]int64 // streams per overflow connection
+	overflow map[*Link]int64 // streams per overflow connection
 	closed   bool
 }
 
 // NewStream implements [grpc.ClientConnInterface]. It chooses the stream's connection, and the stream counts
 // against that connection until ctx is done.
-func (l *link) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (l *Link) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	carrier, err := l.streams.reserve(l, method)
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (l *link) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 }
 
 // reserve returns the link that carries the next stream: the pool's owner or an overflow connection.
-func (p *streamPool) reserve(owner *link, method string) (*link, error) {
+func (p *streamPool) reserve(owner *Link, method string) (*Link, error) {
 	limit := p.limit.get()
 	share := limit / 2
 	if method == coordv1.InspectService_Watch_FullMethodName {
@@ -76,7 +76,7 @@ func (p *streamPool) reserve(owner *link, method string) (*link, error) {
 func (p *streamPool) hasRoomForPoll() bool { return p.limit.get() > 2 }
 
 // release undoes reserve.
-func (p *streamPool) release(owner, carrier *link) {
+func (p *streamPool) release(owner, carrier *Link) {
 	p.mu.Lock()
 	last := p.overflow[carrier] == 1
 	switch {
@@ -138,7 +138,7 @@ func (s *streamLimit) parse(b []byte) bool {
 // are the only hook that sees a connection's decrypted bytes.
 type limitCredentials struct {
 	credentials.TransportCredentials
-	link *link
+	link *Link
 }
 
 func (c limitCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -158,7 +158,7 @@ func (c limitCredentials) Clone() credentials.TransportCredentials {
 // handshake, so it also counts as activity. A limitConn also counts the bytes that it transfers.
 type limitConn struct {
 	net.Conn
-	link     *link // nil after the first frame
+	link     *Link // nil after the first frame
 	received []byte
 	partial  *atomic.Int64 // see activity
 }

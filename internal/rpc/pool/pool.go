@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"context"
@@ -25,7 +25,7 @@ import (
 //	       ▼                  ▼                  ▼
 //	    leader            follower           follower
 //
-// Probes and failed calls only record what they have observed. [pool.reconcile] then makes all
+// Probes and failed calls only record what they have observed. [Pool.reconcile] then makes all
 // decisions: which link is the route, what to dial, and what to probe. It follows four rules, so that
 // thousands of clients do not overwhelm a cluster that is already slow:
 //
@@ -35,8 +35,8 @@ import (
 //   - In a large fleet, whatever is less urgent than a renewal waits for its turn (fleet.go).
 
 const (
-	// stallTimeout is how long a caller waits for a response before it calls [pool.Suspect].
-	stallTimeout = 500 * time.Millisecond
+	// StallTimeout is how long a caller waits for a response before it calls [Pool.Suspect].
+	StallTimeout = 500 * time.Millisecond
 
 	// While a Status call is outstanding, a link is considered slow if it has received nothing for slowAfter, and
 	// unresponsive if it has received nothing for unresponsiveAfter. Renewals avoid a slow link, and sessions leave
@@ -47,12 +47,12 @@ const (
 	// stableAfter is how long something must work before its next failure resets the backoff.
 	stableAfter = 2 * time.Second
 
-	maxWarnings = 4 * maxEndpoints // distinct warnings in the life of a pool
+	maxWarnings = 4 * MaxEndpoints // distinct warnings in the life of a pool
 )
 
-// A pool maintains the links to a cluster's nodes, and chooses the route to the leader.
-type pool struct {
-	cfg    poolConfig
+// A Pool maintains the links to a cluster's nodes, and chooses the route to the leader.
+type Pool struct {
+	cfg    Config
 	header atomic.Pointer[string] // the text of own.Cluster, which links send with their calls
 
 	lastAwake   atomic.Int64 // a clock reading; see DetectFreeze
@@ -69,7 +69,7 @@ type pool struct {
 	members []string  // the nodes' client addresses, as reported by the leader
 	targets []*target // the endpoints in their configured order, then the discovered addresses
 	leader  leadership
-	route   *route        // the latest route, which might have ended; nil before the first
+	route   *Route        // the latest route, which might have ended; nil before the first
 	search  *search       // the result for callers that need a route
 	found   chan struct{} // closed and replaced when there is a new route
 
@@ -84,9 +84,9 @@ type pool struct {
 	timer     *time.Timer // fires at next
 }
 
-// newPool returns a pool that has begun to connect. The caller must close it.
-func newPool(cfg poolConfig) *pool {
-	p := &pool{cfg: cfg, warned: make(map[string]bool), search: newSearch(), found: make(chan struct{}), outageSince: time.Now()}
+// New returns a pool that has begun to connect. The caller must close it.
+func New(cfg Config) *Pool {
+	p := &Pool{cfg: cfg, warned: make(map[string]bool), search: newSearch(), found: make(chan struct{}), outageSince: time.Now()}
 	p.running, p.stop = context.WithCancel(context.Background())
 	p.own.pinned, p.maxPatience = cfg.Cluster.ID != "", maxPatience
 	p.setCluster(cfg.Cluster)
@@ -95,7 +95,7 @@ func newPool(cfg poolConfig) *pool {
 }
 
 // Close closes all links, and waits for the pool's goroutines.
-func (p *pool) Close() {
+func (p *Pool) Close() {
 	p.mu.Lock()
 	p.stop()
 	p.timer.Stop()
@@ -108,7 +108,7 @@ func (p *pool) Close() {
 }
 
 // update calls record with mu held, and then acts on the new state. It does nothing after Close.
-func (p *pool) update(record func()) {
+func (p *Pool) update(record func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.running.Err() != nil {
@@ -122,7 +122,7 @@ func (p *pool) update(record func()) {
 }
 
 // reconcile makes all decisions that are due. Neither it nor the methods that it calls may block.
-func (p *pool) reconcile() {
+func (p *Pool) reconcile() {
 	for _, t := range p.targets {
 		p.resolveSpare(t)
 	}
@@ -137,7 +137,7 @@ func (p *pool) reconcile() {
 }
 
 // elapsed reports whether d has passed since start. If not, it schedules reconcile to run at start+d.
-func (p *pool) elapsed(start time.Time, d time.Duration) bool {
+func (p *Pool) elapsed(start time.Time, d time.Duration) bool {
 	at := start.Add(d)
 	if at.After(p.now) && at.Before(p.next) {
 		p.next = at
@@ -145,10 +145,10 @@ func (p *pool) elapsed(start time.Time, d time.Duration) bool {
 	return !at.After(p.now)
 }
 
-func (p *pool) inOutage() bool { return p.healthySince.IsZero() }
+func (p *Pool) inOutage() bool { return p.healthySince.IsZero() }
 
 // updateTargets adds a target for each address that needs a link, and removes the others.
-func (p *pool) updateTargets() {
+func (p *Pool) updateTargets() {
 	discovered := map[string]bool{p.leader.addr: true}
 	if p.route != nil && (p.inOutage() || p.elapsed(p.own.found, time.Second)) { // short-lived programs need no followers
 		for _, addr := range p.members {
@@ -176,7 +176,7 @@ func (p *pool) updateTargets() {
 }
 
 // discard closes links in the background. It ignores those that are nil or already closed.
-func (p *pool) discard(links ...*link) {
+func (p *Pool) discard(links ...*Link) {
 	for _, l := range links {
 		if l != nil && !l.closed {
 			l.closed = true
@@ -188,7 +188,7 @@ func (p *pool) discard(links ...*link) {
 
 // warnOnce logs a warning about the cluster, once per pool. It uses a new goroutine because the logger
 // might call back into the client.
-func (p *pool) warnOnce(message string, args ...any) {
+func (p *Pool) warnOnce(message string, args ...any) {
 	if line := message + fmt.Sprint(args...); !p.warned[line] && len(p.warned) < maxWarnings {
 		p.warned[line] = true
 		p.wg.Go(func() { p.cfg.Logger.Warn(message, args...) })

@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 //
 // A fault affects all clients at the same moment, and their lease renewals must then succeed within seconds. Each
 // client therefore delays all other work, including probes, reconnects and the Attach calls of idle sessions. The
-// delay is a random fraction of pool.spread, which the client derives from the size of the fleet.
+// delay is a random fraction of Pool.spread, which the client derives from the size of the fleet.
 //
 // After a late response, the client also assumes for a while that silent nodes are congested rather than dead,
 // because replacing their connections would add to the load.
@@ -29,21 +29,21 @@ func fleetSize(st *coordv1.StatusResponse) int64 {
 	return min(st.GetCounts().GetSessions(), st.GetOpenCalls())
 }
 
-// LimitPatience caps pool.patience, so that a session has time to replace a dead link before its lease expires. The
+// LimitPatience caps Pool.patience, so that a session has time to replace a dead link before its lease expires. The
 // argument is how much of the lease remains when a renewal becomes overdue.
-func (p *pool) LimitPatience(remaining time.Duration) {
-	slack := remaining - unresponsiveAfter - stallTimeout
+func (p *Pool) LimitPatience(remaining time.Duration) {
+	slack := remaining - unresponsiveAfter - StallTimeout
 	p.update(func() { p.maxPatience = min(p.maxPatience, max(slack, 0)) })
 }
 
 // turn returns t's delay, which is a random fraction of the spread. The fraction stays the same until t's next
 // probe.
-func (p *pool) turn(t *target) time.Duration { return t.jittered(2*p.spread) - p.spread }
+func (p *Pool) turn(t *target) time.Duration { return t.jittered(2*p.spread) - p.spread }
 
 // patience returns how long the client waits before probing l when a call on l is overdue. Waiting is reasonable
 // because the leader is probably just busy. If the leader has failed, a follower reports the failure. A client
 // behind a load balancer cannot rely on that report, so it does not wait.
-func (p *pool) patience(l *link) time.Duration {
+func (p *Pool) patience(l *Link) time.Duration {
 	if !l.exclusive.Load() {
 		return 0
 	}
@@ -51,10 +51,10 @@ func (p *pool) patience(l *link) time.Duration {
 }
 
 // NoteStrain records that a renewal is overdue. The client then delays its less urgent work further.
-func (p *pool) NoteStrain() { p.update(func() { p.strained = p.now }) }
+func (p *Pool) NoteStrain() { p.update(func() { p.strained = p.now }) }
 
 // LastStrain returns when a renewal was last overdue, or the zero time if that was before r opened.
-func (p *pool) LastStrain(r *route) time.Time {
+func (p *Pool) LastStrain(r *Route) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.strained.After(r.created) {
@@ -64,7 +64,7 @@ func (p *pool) LastStrain(r *route) time.Time {
 }
 
 // Spread returns the period over which the pool delays work that can wait.
-func (p *pool) Spread() time.Duration {
+func (p *Pool) Spread() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.spread
@@ -72,11 +72,11 @@ func (p *pool) Spread() time.Duration {
 
 // SetSpread overrides the spread until a node next reports the size of the fleet. It lets a test of a few clients
 // stand for one of thousands.
-func (p *pool) SetSpread(d time.Duration) { p.update(func() { p.spread = d }) }
+func (p *Pool) SetSpread(d time.Duration) { p.update(func() { p.spread = d }) }
 
 // awaitUse waits until the client uses its route for something other than renewals, or until the route ends. It
 // waits no longer than the spread.
-func (p *pool) awaitUse(ctx context.Context) {
+func (p *Pool) awaitUse(ctx context.Context) {
 	if r := p.HealthyRoute(); r != nil {
 		sleep.Until(ctx, r.unused.Done(), r.spread)
 	}
@@ -84,7 +84,7 @@ func (p *pool) awaitUse(ctx context.Context) {
 
 // isPostponed reports whether the next probe or redial of t must wait for t's random delay (see turn). The delay
 // spreads the fleet's handshakes with a restarted node evenly over time. That node's /readyz waits for them.
-func (p *pool) isPostponed(t *target) bool {
+func (p *Pool) isPostponed(t *target) bool {
 	l := t.link
 	dropped := l.closed && l.isOverdue() // the network dropped l silently, and perhaps the other links too
 	if p.route == nil || p.route.uses(t) || t.due || dropped || l.awaiting || !l.asked.IsZero() || l.isJoining() {
@@ -112,7 +112,7 @@ func (p *pool) isPostponed(t *target) bool {
 
 // dialGap returns how long the client must wait after dialling t before it dials another node. In an outage, the gap
 // saves handshakes if t can serve. It is at most a second, because t might be the only faulty node.
-func (p *pool) dialGap(t *target) time.Duration {
+func (p *Pool) dialGap(t *target) time.Duration {
 	if !p.inOutage() {
 		return 0
 	}
@@ -121,24 +121,24 @@ func (p *pool) dialGap(t *target) time.Duration {
 
 // noteLatency records that l's node has responded to Status. If the response was slow and no other node is serving,
 // many clients are probably calling at once. In that case, the pool temporarily stops treating silence as a fault.
-func (p *pool) noteLatency(l *link) {
+func (p *Pool) noteLatency(l *Link) {
 	if excess := p.now.Sub(l.waitingSince()) - slowAfter; excess > 0 && p.inOutage() {
 		p.congested = later(p.congested, p.now.Add(min(6*excess, 2*connectTimeout)))
 	}
 }
 
-func (p *pool) isCongested() bool { return p.spread > 0 && !p.elapsed(p.congested, 0) }
+func (p *Pool) isCongested() bool { return p.spread > 0 && !p.elapsed(p.congested, 0) }
 
 // limitHangBackoff caps d, the delay between attempts to replace a connection whose handshake hangs. A small fleet
 // cannot overload a node, so its clients retry at least once per second.
-func (p *pool) limitHangBackoff(d time.Duration) time.Duration {
+func (p *Pool) limitHangBackoff(d time.Duration) time.Duration {
 	return min(d, retry.MaxDelay+2*p.spread)
 }
 
 // spareDelay returns how long to wait before dialling another spare link to t. If the previous spare did not help,
 // the cause is more likely an overloaded node than a dead connection, so the delay includes part of the spread. That
 // reasoning does not apply behind a load balancer.
-func (p *pool) spareDelay(t *target) time.Duration {
+func (p *Pool) spareDelay(t *target) time.Duration {
 	delay := t.jittered(minSpareDelay << min(t.spares, 4))
 	if t.link.isOpening() {
 		delay = p.limitHangBackoff(delay)

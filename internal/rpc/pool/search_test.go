@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"context"
@@ -59,7 +59,7 @@ func TestFoundingLeaderIsWaitedFor(t *testing.T) {
 			defer srv.Stop()
 		}
 		dial := func(ctx context.Context, addr string) (net.Conn, error) { return at[addr].DialContext(ctx) }
-		p := newPool(poolConfig{Endpoints: []string{leader, follower}, Dial: dial, Logger: slog.Default(), Now: newTestClock()})
+		p := New(Config{Endpoints: []string{leader, follower}, Dial: dial, Logger: slog.Default(), Now: newTestClock()})
 		defer p.Close()
 		r, err := p.AwaitRoute(t.Context())
 		if err != nil {
@@ -108,7 +108,7 @@ func TestAddressesOfANameAreCompared(t *testing.T) {
 				lookup := func(context.Context, string) ([]string, error) {
 					return []string{"127.0.0.3", "127.0.0.1", "127.0.0.2"}, nil
 				}
-				p := newPool(poolConfig{Endpoints: []string{"nodes:1"}, Dial: dial, Lookup: lookup, Logger: slog.Default(), Now: newTestClock()})
+				p := New(Config{Endpoints: []string{"nodes:1"}, Dial: dial, Lookup: lookup, Logger: slog.Default(), Now: newTestClock()})
 				defer p.Close()
 				began := time.Now()
 				_, err := p.AwaitRoute(t.Context())

@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"context"
@@ -42,12 +42,12 @@ const (
 	pooledKeepalive  = time.Minute
 )
 
-// A link is a gRPC connection to one address. If the peer closes the connection, gRPC reconnects for
+// A Link is a gRPC connection to one address. If the peer closes the connection, gRPC reconnects for
 // the next call. If that fails, the pool closes the link. A link is a [grpc.ClientConnInterface].
-type link struct {
+type Link struct {
 	linkState
 	addr          string
-	cfg           poolConfig
+	cfg           Config
 	cc            *grpc.ClientConn // nil until open
 	unused        chan net.Conn    // holds the connection from dialAhead until gRPC takes it
 	streams       streamPool
@@ -68,39 +68,39 @@ type acceptance struct {
 }
 
 // Invoke implements [grpc.ClientConnInterface].
-func (l *link) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+func (l *Link) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
 	return l.cc.Invoke(l.withCluster(ctx, method), method, req, reply, opts...)
 }
 
 // Addr returns the address that l dials.
-func (l *link) Addr() string { return l.addr }
+func (l *Link) Addr() string { return l.addr }
 
 // IsExclusive reports whether all calls on l reach the same node, so that repeating a slow one cannot help.
-func (l *link) IsExclusive() bool { return l.exclusive.Load() }
+func (l *Link) IsExclusive() bool { return l.exclusive.Load() }
 
 // IsProxied reports whether l's stream limit is typical of a proxy rather than a node.
-func (l *link) IsProxied() bool { return l.streams.limit.get() <= 1024 }
+func (l *Link) IsProxied() bool { return l.streams.limit.get() <= 1024 }
 
 // LastActivity returns when l last received a message, in any call.
-func (l *link) LastActivity() time.Time { return l.activity.last() }
+func (l *Link) LastActivity() time.Time { return l.activity.last() }
 
 // PartialBytes returns a counter that barely changes unless a large message is in transit on l.
-func (l *link) PartialBytes() int64 { return l.activity.partial.Load() }
+func (l *Link) PartialBytes() int64 { return l.activity.partial.Load() }
 
 // openLink returns an open link that connects on first use.
-func openLink(cfg poolConfig, addr string) (*link, error) {
+func openLink(cfg Config, addr string) (*Link, error) {
 	l := newLink(cfg, addr)
 	return l, l.open(probeInterval)
 }
 
-func newLink(cfg poolConfig, addr string) *link {
-	l := &link{addr: addr, cfg: cfg, unused: make(chan net.Conn, 1), connected: func() {}}
-	l.streams.overflow = make(map[*link]int64)
+func newLink(cfg Config, addr string) *Link {
+	l := &Link{addr: addr, cfg: cfg, unused: make(chan net.Conn, 1), connected: func() {}}
+	l.streams.overflow = make(map[*Link]int64)
 	l.activity.created, l.activity.partial = time.Now(), new(atomic.Int64)
 	return l
 }
 
-func (l *link) dial(ctx context.Context, _ string) (conn net.Conn, err error) {
+func (l *Link) dial(ctx context.Context, _ string) (conn net.Conn, err error) {
 	select {
 	case conn = <-l.unused:
 		return conn, nil
@@ -116,7 +116,7 @@ func (l *link) dial(ctx context.Context, _ string) (conn net.Conn, err error) {
 }
 
 // dialAhead makes the link's first connection. Like gRPC, it does not wait for a custom dialer that ignores ctx.
-func (l *link) dialAhead(ctx context.Context) error {
+func (l *Link) dialAhead(ctx context.Context) error {
 	var conn net.Conn
 	done := make(chan error)
 	go func() {
@@ -142,7 +142,7 @@ func (l *link) dialAhead(ctx context.Context) error {
 }
 
 // open creates the gRPC client, which pings its peer after the given idle time.
-func (l *link) open(idle time.Duration) (err error) {
+func (l *Link) open(idle time.Duration) (err error) {
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(limitCredentials{transportCredentials(l.cfg.TLS), l}),
 		grpc.WithContextDialer(l.dial),
@@ -172,14 +172,14 @@ func (l *link) open(idle time.Duration) (err error) {
 
 // withCluster attaches the cluster ID to a call. If the address now belongs to a different cluster, the server
 // rejects the call.
-func (l *link) withCluster(ctx context.Context, method string) context.Context {
+func (l *Link) withCluster(ctx context.Context, method string) context.Context {
 	if method == coordv1.ClusterService_Status_FullMethodName || *l.cluster.Load() == "" {
 		return ctx
 	}
 	return metadata.AppendToOutgoingContext(ctx, endpoint.MetadataKey, *l.cluster.Load())
 }
 
-func (l *link) getStatus(ctx context.Context) (*coordv1.StatusResponse, error) {
+func (l *Link) getStatus(ctx context.Context) (*coordv1.StatusResponse, error) {
 	timeout := connectTimeout
 	if l.cc.GetState() != connectivity.Ready {
 		timeout += rand.N(maxHandshakeTimeout - connectTimeout)
@@ -190,18 +190,18 @@ func (l *link) getStatus(ctx context.Context) (*coordv1.StatusResponse, error) {
 }
 
 // awaitLeader blocks until the node is the leader or learns of a leader in a later term.
-func (l *link) awaitLeader(ctx context.Context, after uint64) (*coordv1.AwaitLeaderResponse, error) {
+func (l *Link) awaitLeader(ctx context.Context, after uint64) (*coordv1.AwaitLeaderResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, awaitLeaderTimeout)
 	defer cancel()
 	return coordv1.NewClusterServiceClient(l).AwaitLeader(ctx, &coordv1.AwaitLeaderRequest{AfterTerm: after})
 }
 
-func (l *link) isConnected() bool {
+func (l *Link) isConnected() bool {
 	return !l.closed && l.cc != nil && l.cc.GetState() == connectivity.Ready
 }
 
 // fault returns a short description of an error from a call on l.
-func (l *link) fault(err error) error {
+func (l *Link) fault(err error) error {
 	var dialled error
 	if p := l.lastDialError.Load(); p != nil {
 		dialled = *p
@@ -210,7 +210,7 @@ func (l *link) fault(err error) error {
 }
 
 // close closes the link. It is idempotent, and ignores gRPC's error for an already closed connection.
-func (l *link) close() {
+func (l *Link) close() {
 	if l.cc != nil {
 		_ = l.cc.Close()
 	}

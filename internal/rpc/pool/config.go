@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"context"
@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	// dialTimeout is how long a new client normally waits for its first route.
-	dialTimeout = 10 * time.Second
+	// DialTimeout is how long a new client normally waits for its first route.
+	DialTimeout = 10 * time.Second
 
-	// maxEndpoints limits the endpoints, and the number of members that a pool remembers.
-	maxEndpoints = 64
+	// MaxEndpoints limits the endpoints, and the number of members that a pool remembers.
+	MaxEndpoints = 64
 )
 
-// A poolConfig says how to reach a cluster. Endpoints, Dial, Logger and Now are required.
-type poolConfig struct {
+// A Config says how to reach a cluster. Endpoints, Dial, Logger and Now are required.
+type Config struct {
 	Endpoints []string         // unique addresses in host:port format
 	Cluster   endpoint.Cluster // zero for any cluster
 
@@ -39,12 +39,12 @@ type poolConfig struct {
 }
 
 // HasCertificate reports whether connections present a client certificate.
-func (c poolConfig) HasCertificate() bool {
+func (c Config) HasCertificate() bool {
 	return c.TLS != nil && (len(c.TLS.Certificates) > 0 || c.TLS.GetClientCertificate != nil)
 }
 
 // currentTLS returns the TLS configuration for a new connection, using the current certificates.
-func (c poolConfig) currentTLS() *tls.Config {
+func (c Config) currentTLS() *tls.Config {
 	if c.Certs == nil {
 		return c.TLS
 	}

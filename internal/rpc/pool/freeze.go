@@ -1,4 +1,4 @@
-package client
+package pool
 
 import "time"
 
@@ -6,11 +6,11 @@ import "time"
 // without closing them. The usual timeouts would detect that too late for the first call after the thaw.
 
 const (
-	// freezeInterval is the longest time that a running process may leave between two calls of [pool.DetectFreeze].
-	freezeInterval = time.Second
+	// FreezeInterval is the longest time that a running process may leave between two calls of [Pool.DetectFreeze].
+	FreezeInterval = time.Second
 
 	// minFreeze is the shortest gap between two calls of DetectFreeze that counts as a freeze.
-	minFreeze = 3 * freezeInterval
+	minFreeze = 3 * FreezeInterval
 
 	// A gap shorter than longFreeze might also be caused by a lack of CPU time. If a large fleet replaced its
 	// connections for that reason, it would add to the load.
@@ -23,7 +23,7 @@ const (
 
 // DetectFreeze checks all links if the process has been frozen. In a large fleet, a short freeze causes a check only
 // when a call is urgent, that is, when it has a timeout.
-func (p *pool) DetectFreeze(urgent bool) {
+func (p *Pool) DetectFreeze(urgent bool) {
 	now := p.cfg.Now()
 	gap := now - time.Duration(p.lastAwake.Load())
 	if gap >= minFreeze {
@@ -46,7 +46,7 @@ func (p *pool) DetectFreeze(urgent bool) {
 
 // ThawDelay checks for a freeze on behalf of an urgent call. It returns how long the recovery from the latest freeze
 // might still delay that call.
-func (p *pool) ThawDelay() time.Duration {
+func (p *Pool) ThawDelay() time.Duration {
 	p.DetectFreeze(true)
 	return max(0, time.Duration(p.recoveredBy.Load())-p.cfg.Now())
 }

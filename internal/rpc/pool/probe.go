@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 // awaitLeaderTimeout is slightly longer than the server's AwaitLeader timeout.
 const awaitLeaderTimeout = 33 * time.Second
 
-// A linkState is what the pool knows about a link and its node. It is guarded by pool.mu.
+// A linkState is what the pool knows about a link and its node. It is guarded by Pool.mu.
 type linkState struct {
 	status *coordv1.StatusResponse // the latest response, or nil
 	err    error                   // why the latest Status call failed, or nil
@@ -47,13 +47,13 @@ func newLeadership(self bool, term uint64, addr string) leadership {
 }
 
 // silentFor reports whether l has an outstanding Status call and has received nothing at all for d.
-func (p *pool) silentFor(l *link, d time.Duration) bool {
+func (p *Pool) silentFor(l *Link, d time.Duration) bool {
 	return !l.asked.IsZero() && p.elapsed(later(l.asked, l.activity.last()), d) && !p.isCongested()
 }
 
 // Suspect records that a response on l is overdue. The pool then probes l's node, unless l receives a message
 // first.
-func (p *pool) Suspect(l *link) {
+func (p *Pool) Suspect(l *Link) {
 	p.update(func() {
 		if !l.isOverdue() {
 			l.overdue = p.now
@@ -63,42 +63,42 @@ func (p *pool) Suspect(l *link) {
 
 // isJoining reports whether l's node has yet to learn its cluster ID or its leader. The node cannot report a leader
 // change until it knows both.
-func (l *link) isJoining() bool {
+func (l *Link) isJoining() bool {
 	return l.isConnected() && l.err == nil && (!l.leader.known || l.status.GetClusterId() == "")
 }
 
 // isOpening reports whether l is waiting for the node's first response on a connection that the node has accepted.
-func (l *link) isOpening() bool {
+func (l *Link) isOpening() bool {
 	return l.accepted.Load() != nil && !l.asked.IsZero() && (l.status == nil || !l.isConnected())
 }
 
 // waitingSince returns when the outstanding Status call began, not counting the time to dial.
-func (l *link) waitingSince() time.Time {
+func (l *Link) waitingSince() time.Time {
 	if a := l.accepted.Load(); a != nil {
 		return later(l.asked, a.at)
 	}
 	return l.asked
 }
 
-func (l *link) isOverdue() bool { return l.overdue.After(l.activity.last()) }
+func (l *Link) isOverdue() bool { return l.overdue.After(l.activity.last()) }
 
 // checkNetwork checks for a network failure. It is called when a call on l that needs no commit becomes overdue,
 // and again when that call times out. It does nothing unless l is silent. On the first occasion, it probes all
 // nodes. On the second, it tries new connections if no node has responded.
-func (p *pool) checkNetwork(l *link) {
+func (p *Pool) checkNetwork(l *Link) {
 	p.update(func() {
-		if p.now.Sub(l.activity.last()) < stallTimeout {
+		if p.now.Sub(l.activity.last()) < StallTimeout {
 			return
 		}
-		works := slices.ContainsFunc(p.targets, func(t *target) bool { return !t.link.closed && !p.silentFor(t.link, stallTimeout/2) })
+		works := slices.ContainsFunc(p.targets, func(t *target) bool { return !t.link.closed && !p.silentFor(t.link, StallTimeout/2) })
 		for _, t := range p.targets {
-			t.due, t.link.doubtful = !t.link.closed && p.now.Sub(t.link.checked) >= stallTimeout, !works
+			t.due, t.link.doubtful = !t.link.closed && p.now.Sub(t.link.checked) >= StallTimeout, !works
 		}
 	})
 }
 
 // startProbe starts a new probe of l and cancels the previous one. The link l is either t's link or t's spare.
-func (p *pool) startProbe(t *target, l *link) {
+func (p *Pool) startProbe(t *target, l *Link) {
 	if l.stopProbe != nil {
 		l.stopProbe()
 	}
@@ -110,7 +110,7 @@ func (p *pool) startProbe(t *target, l *link) {
 
 // probe requests a node's status. If the node is a follower, probe then long-polls it for a new
 // leader. A client cannot tell a dead leader from a slow one, but the followers can.
-func (p *pool) probe(ctx context.Context, t *target, l *link) {
+func (p *Pool) probe(ctx context.Context, t *target, l *Link) {
 	var term uint64
 	record := func(f func()) (awaiting bool) {
 		p.update(func() {
@@ -133,7 +133,7 @@ func (p *pool) probe(ctx context.Context, t *target, l *link) {
 
 // getStatus requests the status of l's node. For a new link, it dials first and creates the gRPC client only if the
 // dial succeeds, because creating the client costs far more than a refused dial.
-func (p *pool) getStatus(ctx context.Context, l *link) (*coordv1.StatusResponse, error) {
+func (p *Pool) getStatus(ctx context.Context, l *Link) (*coordv1.StatusResponse, error) {
 	if l.cc != nil {
 		return l.getStatus(ctx)
 	}
@@ -155,7 +155,7 @@ func (p *pool) getStatus(ctx context.Context, l *link) (*coordv1.StatusResponse,
 	return l.getStatus(ctx)
 }
 
-func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err error) {
+func (p *Pool) recordStatus(t *target, l *Link, st *coordv1.StatusResponse, err error) {
 	if err == nil {
 		p.noteLatency(l)
 	}
@@ -190,7 +190,7 @@ func (p *pool) recordStatus(t *target, l *link, st *coordv1.StatusResponse, err 
 	}
 }
 
-func (p *pool) recordLeader(t *target, l *link, r *coordv1.AwaitLeaderResponse, err error) {
+func (p *Pool) recordLeader(t *target, l *Link, r *coordv1.AwaitLeaderResponse, err error) {
 	if err == nil {
 		l.leader = newLeadership(r.GetLeading(), r.GetTerm(), r.GetLeaderAddress())
 	} else {
@@ -202,7 +202,7 @@ func (p *pool) recordLeader(t *target, l *link, r *coordv1.AwaitLeaderResponse, 
 }
 
 // identify uses the latest status from t's link to update what the pool knows about t and the cluster's members.
-func (p *pool) identify(t *target) {
+func (p *Pool) identify(t *target) {
 	st := t.link.status
 	if st == nil {
 		return
@@ -237,10 +237,10 @@ func (p *pool) identify(t *target) {
 	}
 }
 
-func (p *pool) setMembers(addrs []string) {
+func (p *Pool) setMembers(addrs []string) {
 	p.members = nil
 	for _, addr := range addrs {
-		if addr != "" && len(p.members) < maxEndpoints && !slices.Contains(p.members, addr) {
+		if addr != "" && len(p.members) < MaxEndpoints && !slices.Contains(p.members, addr) {
 			p.members = append(p.members, addr)
 		}
 	}

@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"context"
@@ -29,14 +29,14 @@ const (
 	minSpareDelay = 250 * time.Millisecond
 )
 
-// A target is an address to which the pool keeps a link. It is guarded by pool.mu.
+// A target is an address to which the pool keeps a link. It is guarded by Pool.mu.
 type target struct {
 	addr       string
 	endpoint   bool                    // configured rather than discovered
 	last       *coordv1.StatusResponse // from the node that last responded, or nil
 	advertised string                  // the node's client address, if the node is a member and the address is unique
 
-	link      *link     // never nil; a closed link remains until it is redialled
+	link      *Link     // never nil; a closed link remains until it is redialled
 	due       bool      // probe or redial without backoff
 	unsure    bool      // the link's information is stale, so the leader search waits for the next probe
 	failing   time.Time // start of the current series of failures
@@ -44,18 +44,18 @@ type target struct {
 	redialled time.Time // when a lost connection was last replaced, or a spare was dialled
 	jitter    float64   // from 0.5 to 1; drawn for each probe
 
-	spare  *link // a second connection that might replace link, or nil
+	spare  *Link // a second connection that might replace link, or nil
 	spares int   // number of spare links in the current outage
 }
 
-func (p *pool) addTarget(addr string, endpoint bool) {
+func (p *Pool) addTarget(addr string, endpoint bool) {
 	t := &target{addr: addr, endpoint: endpoint, unsure: true, failing: p.now}
 	t.link = p.connect(t)
 	p.targets = append(p.targets, t)
 }
 
 // connect opens a link to t and begins to probe it.
-func (p *pool) connect(t *target) *link {
+func (p *Pool) connect(t *target) *Link {
 	cfg := p.cfg
 	cfg.Dial = p.dialHedged
 	l := newLink(cfg, t.addr)
@@ -66,14 +66,14 @@ func (p *pool) connect(t *target) *link {
 
 // noteFailure records that a link or call to t has failed after working since the given time. If it worked for at
 // least stableAfter, a new series of failures begins, which resets the backoff.
-func (p *pool) noteFailure(t *target, workedSince time.Time) {
+func (p *Pool) noteFailure(t *target, workedSince time.Time) {
 	if p.now.Sub(workedSince) >= stableAfter {
 		t.failing = p.now
 	}
 }
 
 // maintain redials or probes t when that is due.
-func (p *pool) maintain(t *target) {
+func (p *Pool) maintain(t *target) {
 	switch l := t.link; {
 	case !l.asked.IsZero(), !t.due && !p.isProbeDue(t), p.isPostponed(t):
 	case l.closed:
@@ -94,7 +94,7 @@ func (p *pool) maintain(t *target) {
 	}
 }
 
-func (p *pool) isProbeDue(t *target) bool {
+func (p *Pool) isProbeDue(t *target) bool {
 	l, failing := t.link, t.failing
 	if p.inOutage() {
 		failing = later(failing, p.outageSince)
@@ -126,7 +126,7 @@ func (p *pool) isProbeDue(t *target) bool {
 // isNewsOverdue reports whether the follower at l should have reported a new leader by now. This is the case if the
 // leader has been silent or gone for longer than an election takes, and the follower has also been silent for all of
 // that time.
-func (p *pool) isNewsOverdue(l *link) bool {
+func (p *Pool) isNewsOverdue(l *Link) bool {
 	if r := p.route; r.isDirect() {
 		return l.activity.last().Before(r.link.asked) && p.silentFor(r.link, electionWait+p.patience(l))
 	}
@@ -138,7 +138,7 @@ func (t *target) jittered(d time.Duration) time.Duration { return time.Duration(
 func newJitter() float64 { return (1 + rand.Float64()) / 2 }
 
 // needsSpare reports whether a second connection to t might work where its link does not.
-func (p *pool) needsSpare(t *target) bool {
+func (p *Pool) needsSpare(t *target) bool {
 	l := t.link
 	switch accepted := l.accepted.Load(); {
 	case l.closed, accepted == nil:
@@ -168,17 +168,17 @@ func (p *pool) needsSpare(t *target) bool {
 
 // isHandshakeOverdue reports whether the client has waited long enough for the first response on t's link. A proxy might
 // never serve a connection that it has accepted. A busy node looks the same, so the client tries one spare at a time.
-func (p *pool) isHandshakeOverdue(t *target) bool {
+func (p *Pool) isHandshakeOverdue(t *target) bool {
 	wait := slowAfter + t.jittered(2*p.spread)
 	if p.route == nil { // there is no lease to lose, and the size of the fleet is unknown
-		wait = t.jittered(dialTimeout - slowAfter)
+		wait = t.jittered(DialTimeout - slowAfter)
 	}
 	hasSpare := func(o *target) bool { return o.spare != nil }
 	return !p.isAnyServing() && !slices.ContainsFunc(p.targets, hasSpare) && p.silentFor(t.link, slowAfter) && p.elapsed(t.link.waitingSince(), wait)
 }
 
 // isSpareOverdue reports whether t's spare should make way for another attempt.
-func (p *pool) isSpareOverdue(t *target) bool {
+func (p *Pool) isSpareOverdue(t *target) bool {
 	accepted := t.spare.accepted.Load()
 	switch {
 	case accepted == nil:
@@ -192,7 +192,7 @@ func (p *pool) isSpareOverdue(t *target) bool {
 
 // isBalanced reports whether another connection to t might reach a node that the client cannot reach
 // otherwise, as with a load balancer.
-func (p *pool) isBalanced(t *target) bool {
+func (p *Pool) isBalanced(t *target) bool {
 	switch {
 	case t.link.moved, !p.own.Matches(endpoint.ClusterOf(t.last)):
 		return true
@@ -209,19 +209,19 @@ func (p *pool) isBalanced(t *target) bool {
 }
 
 // isBeingReplaced reports whether t's link is unresponsive, and its first spare might respond at any moment.
-func (p *pool) isBeingReplaced(t *target) bool {
+func (p *Pool) isBeingReplaced(t *target) bool {
 	if !p.silentFor(t.link, unresponsiveAfter) {
 		return false
 	}
 	return t.spares == 0 && p.needsSpare(t) || t.spares == 1 && t.spare != nil && !p.silentFor(t.spare, slowAfter)
 }
 
-func (p *pool) isForgotten(l *link) bool {
+func (p *Pool) isForgotten(l *Link) bool {
 	return l.doubtful && p.silentFor(l, doubtTimeout)
 }
 
 // resolveSpare closes either t's link or its spare, as soon as it is clear which is better.
-func (p *pool) resolveSpare(t *target) {
+func (p *Pool) resolveSpare(t *target) {
 	old, spare := t.link, t.spare
 	if spare == nil {
 		return
@@ -244,7 +244,7 @@ func (p *pool) resolveSpare(t *target) {
 // dialHedged connects to addr. An unreachable node is indistinguishable from a slow DNS lookup, so the first attempt
 // continues until ctx is done. During an outage, dialHedged also makes short attempts in parallel. Once the network
 // recovers, a new attempt succeeds sooner than the first one, whose TCP retransmissions have backed off.
-func (p *pool) dialHedged(ctx context.Context, addr string) (net.Conn, error) {
+func (p *Pool) dialHedged(ctx context.Context, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var hedged net.Conn
@@ -278,7 +278,7 @@ func (p *pool) dialHedged(ctx context.Context, addr string) (net.Conn, error) {
 
 // hasMoved reports whether l's host name no longer resolves to the address that l is connected to. The
 // pool then redials, because a node without a leader might otherwise keep its clients from its replacement forever.
-func (p *pool) hasMoved(ctx context.Context, l *link) bool {
+func (p *Pool) hasMoved(ctx context.Context, l *Link) bool {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	addrs, accepted := p.resolve(ctx, l.addr), l.accepted.Load()

@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"cmp"
@@ -43,13 +43,13 @@ type clusterError struct{ err error }
 func (e *clusterError) Error() string   { return rpcerror.ErrWrongCluster.Error() + ": " + e.err.Error() }
 func (e *clusterError) Unwrap() []error { return []error{rpcerror.ErrWrongCluster, e.err} }
 
-func (p *pool) setCluster(c endpoint.Cluster) {
+func (p *Pool) setCluster(c endpoint.Cluster) {
 	p.own.Cluster = c
 	p.header.Store(new(c.String()))
 }
 
 // ClusterID returns the ID of the cluster, or "" if it is not known yet.
-func (p *pool) ClusterID() string {
+func (p *Pool) ClusterID() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.own.ID
@@ -58,7 +58,7 @@ func (p *pool) ClusterID() string {
 // isOwn reports whether t's link leads to the client's cluster. A discovered address might lead to an unrelated
 // machine on the client's network. Until the cluster is known, such an address is therefore trusted only if a
 // configured endpoint in the same cluster names it as the leader.
-func (p *pool) isOwn(t *target) bool {
+func (p *Pool) isOwn(t *target) bool {
 	cluster := endpoint.ClusterOf(t.link.status)
 	vouches := func(e *target) bool {
 		return e.endpoint && e.link.leader.addr == t.addr && cluster.Matches(endpoint.ClusterOf(e.link.status))
@@ -69,7 +69,7 @@ func (p *pool) isOwn(t *target) bool {
 
 // foreignNodes returns the endpoints that belong to other clusters, and the members that have been restored from a
 // backup.
-func (p *pool) foreignNodes() (nodes []endpoint.NodeStatus) {
+func (p *Pool) foreignNodes() (nodes []endpoint.NodeStatus) {
 	for _, t := range p.targets {
 		node := endpoint.NodeStatus{Endpoint: t.addr, Status: t.link.status}
 		if p.responds(t) && !p.own.Matches(endpoint.ClusterOf(node.Status)) && (t.endpoint || endpoint.RestoredFrom(node.Status, p.own.Cluster)) {
@@ -83,7 +83,7 @@ func (p *pool) foreignNodes() (nodes []endpoint.NodeStatus) {
 // backup of the client's cluster. Because some probe results might be stale, the client switches to the restored
 // cluster only after a second round of probes confirms it. followRestore returns an error if switching would be
 // unsafe.
-func (p *pool) followRestore() (restored bool, err error) {
+func (p *Pool) followRestore() (restored bool, err error) {
 	var next endpoint.Cluster
 	switch nodes := p.foreignNodes(); {
 	case !p.own.pinned:
@@ -109,7 +109,7 @@ func (p *pool) followRestore() (restored bool, err error) {
 
 // checkReplaced returns an error if all endpoints have belonged to another cluster for the outage limit, and no node of
 // the client's own cluster responds. Only responses prove that time has passed, because the process might have been frozen.
-func (p *pool) checkReplaced() error {
+func (p *Pool) checkReplaced() error {
 	var nodes []endpoint.NodeStatus
 	confirmed := p.now
 	for _, t := range p.targets[:len(p.cfg.Endpoints)] {
@@ -131,7 +131,7 @@ func (p *pool) checkReplaced() error {
 // compareEndpoints reports whether the endpoints of a new client are known to belong to one cluster. If that is not
 // known yet, it starts comparing them in the background. Before comparing, it waits for unresponsive endpoints, but
 // only for about as long as the best target took to respond.
-func (p *pool) compareEndpoints(best *target) bool {
+func (p *Pool) compareEndpoints(best *target) bool {
 	if p.own.compared || p.own.comparing {
 		return p.own.compared
 	}
@@ -178,7 +178,7 @@ func (p *pool) compareEndpoints(best *target) bool {
 // checkSameCluster returns an error if the nodes belong to different clusters. If an endpoint resolves to several
 // IP addresses, the client might connect to any of them. checkSameCluster therefore also compares every such
 // address that responds within the timeout.
-func (p *pool) checkSameCluster(ctx context.Context, nodes []endpoint.NodeStatus, timeout time.Duration) error {
+func (p *Pool) checkSameCluster(ctx context.Context, nodes []endpoint.NodeStatus, timeout time.Duration) error {
 	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -191,7 +191,7 @@ func (p *pool) checkSameCluster(ctx context.Context, nodes []endpoint.NodeStatus
 			if len(addrs) < 2 {
 				return // already probed by host name
 			}
-			for _, addr := range addrs[:min(len(addrs), maxEndpoints)] {
+			for _, addr := range addrs[:min(len(addrs), MaxEndpoints)] {
 				asking.Go(func() {
 					st, err := p.statusAt(brief, name, addr)
 					mu.Lock()
@@ -212,7 +212,7 @@ func (p *pool) checkSameCluster(ctx context.Context, nodes []endpoint.NodeStatus
 
 // statusAt requests the status of the node at addr, over a temporary connection if the pool has none.
 // The node's TLS certificate must be valid for the given name.
-func (p *pool) statusAt(ctx context.Context, name, addr string) (*coordv1.StatusResponse, error) {
+func (p *Pool) statusAt(ctx context.Context, name, addr string) (*coordv1.StatusResponse, error) {
 	for _, l := range p.links() {
 		if a := l.accepted.Load(); l.addr == addr || a != nil && a.remote == addr {
 			return l.getStatus(ctx)
@@ -230,7 +230,7 @@ func (p *pool) statusAt(ctx context.Context, name, addr string) (*coordv1.Status
 
 // resolve returns the addresses of a host name and port. It returns nil if they are unknown, or if the
 // host is an IP address.
-func (p *pool) resolve(ctx context.Context, name string) (addrs []string) {
+func (p *Pool) resolve(ctx context.Context, name string) (addrs []string) {
 	host, port, err := net.SplitHostPort(name)
 	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || p.cfg.Lookup == nil {
 		return nil

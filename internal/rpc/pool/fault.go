@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"cmp"
@@ -44,12 +44,12 @@ func isAboutCredentials(e *rpcerror.CallError) bool {
 	return e.Reason == coordv1.Reason_REASON_UNAUTHENTICATED || e.IsKeyPending()
 }
 
-// credentialsFault describes a token or certificate error. It returns "" for other errors.
-func credentialsFault(err error) string {
+// CredentialsFault describes a token or certificate error. It returns "" for other errors.
+func CredentialsFault(err error) string {
 	if r, ok := errors.AsType[*rpcerror.CallError](err); ok && isAboutCredentials(r) {
 		return "authentication failed: " + r.Parts().Cause.Error()
 	}
-	if u, ok := errors.AsType[*unreachableError](err); ok {
+	if u, ok := errors.AsType[*UnreachableError](err); ok {
 		if i := slices.IndexFunc(u.faults, endpointFault.isMisconfigured); i >= 0 {
 			return "no TLS connection to " + u.faults[i].addr + ": " + u.faults[i].fault.Error()
 		}
@@ -85,8 +85,8 @@ var (
 	errNotCoordd      = errors.New("the endpoint responded, but is not a coordd server")
 )
 
-// An unreachableError reports a failed leader search, with the error from each endpoint.
-type unreachableError struct {
+// An UnreachableError reports a failed leader search, with the error from each endpoint.
+type UnreachableError struct {
 	faults       []endpointFault
 	answered     bool // a node in the client's cluster responded
 	otherCluster bool // a node in a different cluster responded
@@ -108,9 +108,9 @@ func (f endpointFault) isMisconfigured() bool {
 	return f.isTLS() && !errors.Is(f.fault, certs.FaultConnectionClosed)
 }
 
-func (e *unreachableError) Error() string { return e.Parts().Error() }
+func (e *UnreachableError) Error() string { return e.Parts().Error() }
 
-func (e *unreachableError) Parts() *rpcerror.Error {
+func (e *UnreachableError) Parts() *rpcerror.Error {
 	var b strings.Builder
 	switch {
 	case e.answered:
@@ -130,7 +130,7 @@ func (e *unreachableError) Parts() *rpcerror.Error {
 }
 
 // hint suggests what the user can do about the error. It returns "" if the error already says what is wrong.
-func (e *unreachableError) hint() string {
+func (e *UnreachableError) hint() string {
 	if e.answered || e.otherCluster || slices.ContainsFunc(e.faults, endpointFault.isTLS) {
 		return ""
 	}
@@ -154,13 +154,13 @@ func (e *unreachableError) hint() string {
 //
 // If TLS is misconfigured, Dial fails immediately. An established client keeps retrying, since an
 // operator might be fixing the problem.
-func (e *unreachableError) TLSRefused() bool {
+func (e *UnreachableError) TLSRefused() bool {
 	other := func(f endpointFault) bool { return !f.isTLS() }
 	return !e.answered && !e.otherCluster && slices.ContainsFunc(e.faults, endpointFault.isMisconfigured) && !slices.ContainsFunc(e.faults, other)
 }
 
 // As makes [errors.As] find the most specific [certs.Fault] among the endpoints.
-func (e *unreachableError) As(target any) bool {
+func (e *UnreachableError) As(target any) bool {
 	i := slices.IndexFunc(e.faults, endpointFault.isMisconfigured)
 	if i < 0 {
 		i = slices.IndexFunc(e.faults, endpointFault.isTLS)
@@ -168,7 +168,7 @@ func (e *unreachableError) As(target any) bool {
 	return i >= 0 && errors.As(e.faults[i].fault, target)
 }
 
-func (e *unreachableError) Unwrap() error {
+func (e *UnreachableError) Unwrap() error {
 	if e.answered {
 		return rpcerror.ErrNoLeader
 	}

@@ -1,4 +1,4 @@
-package client
+package pool
 
 import (
 	"cmp"
@@ -19,18 +19,18 @@ import (
 // wait does the client report an error, or assume that the followers can still reach the old leader.
 const electionWait = 300 * time.Millisecond
 
-// A route represents the period during which one link carries the client's calls to the leader. If the client
+// A Route represents the period during which one link carries the client's calls to the leader. If the client
 // cannot reach the leader directly, the link leads to a follower, which forwards the calls. A route is a
 // [grpc.ClientConnInterface].
-type route struct {
-	link    *link
+type Route struct {
+	link    *Link
 	target  *target
 	leads   bool // the link's node is the leader
 	term    uint64
 	created time.Time
-	spread  time.Duration // see pool.spread
+	spread  time.Duration // see Pool.spread
 
-	ctx context.Context //nolint:containedctx // cancelled, with pool.mu held, when the route ends
+	ctx context.Context //nolint:containedctx // cancelled, with Pool.mu held, when the route ends
 	end context.CancelFunc
 
 	unused context.Context //nolint:containedctx // like ctx, but also cancelled by the first stream or call other than a renewal
@@ -38,38 +38,38 @@ type route struct {
 }
 
 // Invoke implements [grpc.ClientConnInterface].
-func (r *route) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+func (r *Route) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
 	return r.link.Invoke(ctx, method, req, reply, opts...)
 }
 
 // NewStream implements [grpc.ClientConnInterface]. To end the stream with the route, pass a context from Bind.
-func (r *route) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (r *Route) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	return r.link.NewStream(ctx, desc, method, opts...)
 }
 
 // Link returns the link that carries r's calls.
-func (r *route) Link() *link { return r.link }
+func (r *Route) Link() *Link { return r.link }
 
 // Leads reports whether r's node was the leader when r opened.
-func (r *route) Leads() bool { return r.leads }
+func (r *Route) Leads() bool { return r.leads }
 
 // Spread returns the pool's spread at the time when r opened.
-func (r *route) Spread() time.Duration { return r.spread }
+func (r *Route) Spread() time.Duration { return r.spread }
 
 // Context returns a context that is cancelled when r ends.
-func (r *route) Context() context.Context { return r.ctx }
+func (r *Route) Context() context.Context { return r.ctx }
 
 // Use records that the client needs r for more than renewals, so the pool no longer delays its long polls.
-func (r *route) Use() { r.use() }
+func (r *Route) Use() { r.use() }
 
 // IsOpen reports whether r is not nil and has not ended.
-func (r *route) IsOpen() bool { return r != nil && r.ctx.Err() == nil }
+func (r *Route) IsOpen() bool { return r != nil && r.ctx.Err() == nil }
 
-func (r *route) isDirect() bool      { return r.IsOpen() && r.leads }
-func (r *route) uses(t *target) bool { return r.IsOpen() && r.link == t.link }
+func (r *Route) isDirect() bool      { return r.IsOpen() && r.leads }
+func (r *Route) uses(t *target) bool { return r.IsOpen() && r.link == t.link }
 
 // Bind calls Use, and returns a context that is also cancelled when the route ends.
-func (r *route) Bind(ctx context.Context) (context.Context, context.CancelFunc) {
+func (r *Route) Bind(ctx context.Context) (context.Context, context.CancelFunc) {
 	r.use()
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(r.ctx, cancel)
@@ -77,7 +77,7 @@ func (r *route) Bind(ctx context.Context) (context.Context, context.CancelFunc) 
 }
 
 // trackLeader finds the newest leader that any node reports.
-func (p *pool) trackLeader() {
+func (p *Pool) trackLeader() {
 	var newest leadership
 	for _, t := range p.targets {
 		if l := t.link.leader; p.isUsable(t) && l.known && (!newest.known || l.term > newest.term) {
@@ -94,7 +94,7 @@ func (p *pool) trackLeader() {
 }
 
 // isUsable reports whether t's link leads to a node of the client's cluster that might serve calls.
-func (p *pool) isUsable(t *target) bool {
+func (p *Pool) isUsable(t *target) bool {
 	// An overloaded node, or one that is fetching the key for a token, is still better than none.
 	r, _ := errors.AsType[*rpcerror.CallError](t.link.err)
 	busy := r != nil && (r.Reason == coordv1.Reason_REASON_OVERLOADED || r.Reason == coordv1.Reason_REASON_LIMIT)
@@ -104,7 +104,7 @@ func (p *pool) isUsable(t *target) bool {
 // leads reports whether t's node is the newest leader. In a large fleet, leads also accepts a follower's report,
 // which might arrive before the leader's own. In a small fleet it does not, because a missing report from the
 // leader more likely means that t's link is dead.
-func (p *pool) leads(t *target) bool {
+func (p *Pool) leads(t *target) bool {
 	if l := t.link.leader; l.term >= p.leader.term {
 		return l.self
 	}
@@ -112,21 +112,21 @@ func (p *pool) leads(t *target) bool {
 }
 
 // reachesLeader reports whether t's node is the newest leader or follows it.
-func (p *pool) reachesLeader(t *target) bool {
+func (p *Pool) reachesLeader(t *target) bool {
 	return p.isUsable(t) && (p.leads(t) || t.link.leader.known && t.link.leader.term >= p.leader.term)
 }
 
 // canServe reports whether t is fit for a new route.
-func (p *pool) canServe(t *target) bool {
+func (p *Pool) canServe(t *target) bool {
 	l := t.link
 	identified := l.status.GetClusterId() != "" || p.own.ID != "" && !l.leader.self
 	return p.reachesLeader(t) && identified && !t.unsure && l.err == nil && !p.silentFor(l, slowAfter)
 }
 
-func (p *pool) isAnyServing() bool { return slices.ContainsFunc(p.targets, p.canServe) }
+func (p *Pool) isAnyServing() bool { return slices.ContainsFunc(p.targets, p.canServe) }
 
 // ranked returns the usable targets, best first. Targets that reject calls take turns.
-func (p *pool) ranked() []*target {
+func (p *Pool) ranked() []*target {
 	rank := func(t *target) int {
 		serves := p.canServe(t)
 		return slices.Index([]bool{serves && p.leads(t), serves, !p.silentFor(t.link, slowAfter) && !p.isPostponed(t), true}, true)
@@ -140,7 +140,7 @@ func (p *pool) ranked() []*target {
 
 // checkRoute ends the route if it no longer reaches the leader, or if there is a better one. Sessions
 // stay with a leader that is merely slow, because moving them would give it more work.
-func (p *pool) checkRoute() {
+func (p *Pool) checkRoute() {
 	if r := p.route; r.IsOpen() {
 		t := r.target
 		better := func(other *target) bool {
@@ -168,7 +168,7 @@ func (p *pool) checkRoute() {
 
 // chooseRoute opens a route if there is none. It falls back to a follower, or reports an error, only after every
 // target has responded, failed or become slow.
-func (p *pool) chooseRoute() {
+func (p *Pool) chooseRoute() {
 	if p.route.IsOpen() {
 		return
 	}
@@ -195,11 +195,11 @@ func (p *pool) chooseRoute() {
 	}
 }
 
-func (p *pool) openRoute(t *target) {
+func (p *Pool) openRoute(t *target) {
 	if p.route == nil {
 		p.own.found = p.now
 	}
-	r := &route{link: t.link, target: t, leads: p.leads(t), term: p.leader.term, created: p.now, spread: p.spread}
+	r := &Route{link: t.link, target: t, leads: p.leads(t), term: p.leader.term, created: p.now, spread: p.spread}
 	r.ctx, r.end = context.WithCancel(p.running)
 	r.unused, r.use = context.WithCancel(r.ctx)
 	p.route, p.healthySince, p.own.successor, p.own.replaced = r, p.now, endpoint.Cluster{}, time.Time{}
@@ -213,7 +213,7 @@ func (p *pool) openRoute(t *target) {
 
 // CallFailed records that a call on l has failed. The route r is the one that the call used, or nil.
 // If the node cannot serve, r ends, so that all of its sessions and watches move together.
-func (p *pool) CallFailed(l *link, r *route, e *rpcerror.CallError) {
+func (p *Pool) CallFailed(l *Link, r *Route, e *rpcerror.CallError) {
 	p.update(func() {
 		if isLinkFault(e) {
 			p.setMembers(slices.Concat([]string{e.Metadata[metaLeader]}, strings.Split(e.Metadata[metaNodes], ","), p.members)) // the node may not know all members
