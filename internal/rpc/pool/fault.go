@@ -110,6 +110,7 @@ func (f endpointFault) isMisconfigured() bool {
 
 func (e *UnreachableError) Error() string { return e.Parts().Error() }
 
+// Parts lets [rpcerror.Strip] separate the cause and the hint.
 func (e *UnreachableError) Parts() *rpcerror.Error {
 	var b strings.Builder
 	switch {
@@ -168,6 +169,7 @@ func (e *UnreachableError) As(target any) bool {
 	return i >= 0 && errors.As(e.faults[i].fault, target)
 }
 
+// Unwrap returns ErrNoLeader if a node of the cluster has responded, and ErrUnavailable otherwise.
 func (e *UnreachableError) Unwrap() error {
 	if e.answered {
 		return rpcerror.ErrNoLeader

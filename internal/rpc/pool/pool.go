@@ -12,28 +12,6 @@ import (
 	"coordd.dev/internal/rpc/rpcerror"
 )
 
-// The client keeps one connection to every node, so that a failover needs no handshake:
-//
-//	sessions, watches          renewals, stale reads
-//	        │                            │
-//	      route (route.go)               │ the route's link if it responds, or any other
-//	        ▼                            ▼
-//	┌──────────────┐   ┌──────────────┐   ┌──────────────┐
-//	│ target: link │   │ target: link │   │ target: link │  one per address (target.go)
-//	└──────┬───────┘   └──────┬───────┘   └──────┬───────┘
-//	    Status           AwaitLeader        AwaitLeader     probes (probe.go)
-//	       ▼                  ▼                  ▼
-//	    leader            follower           follower
-//
-// Probes and failed calls only record what they have observed. [Pool.reconcile] then makes all
-// decisions: which link is the route, what to dial, and what to probe. It follows four rules, so that
-// thousands of clients do not overwhelm a cluster that is already slow:
-//
-//   - Changing the route ends streams, but never closes a connection.
-//   - A link has at most one probe in flight, and a slow probe is awaited rather than repeated.
-//   - Everything that is repeated has a jittered backoff.
-//   - In a large fleet, whatever is less urgent than a renewal waits for its turn (fleet.go).
-
 const (
 	// StallTimeout is how long a caller waits for a response before it calls [Pool.Suspect].
 	StallTimeout = 500 * time.Millisecond
@@ -50,7 +28,8 @@ const (
 	maxWarnings = 4 * MaxEndpoints // distinct warnings in the life of a pool
 )
 
-// A Pool maintains the links to a cluster's nodes, and chooses the route to the leader.
+// A Pool maintains the links to a cluster's nodes, and chooses the route to the leader. It is safe for
+// concurrent use.
 type Pool struct {
 	cfg    Config
 	header atomic.Pointer[string] // the text of own.Cluster, which links send with their calls

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/netip"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -25,6 +26,15 @@ type witness struct {
 
 func (w witness) Status(context.Context, *coordv1.StatusRequest) (*coordv1.StatusResponse, error) {
 	return w.says(), nil
+}
+
+// startWitness starts a witness that runs until the test ends.
+func startWitness(t *testing.T, says func() *coordv1.StatusResponse) *bufconn.Listener {
+	lis, srv := bufconn.Listen(1<<16), grpc.NewServer()
+	coordv1.RegisterClusterServiceServer(srv, witness{says: says})
+	go func() { _ = srv.Serve(lis) }() // until Stop
+	t.Cleanup(srv.Stop)
+	return lis
 }
 
 func newTestClock() func() time.Duration {
@@ -51,12 +61,7 @@ func TestFoundingLeaderIsWaitedFor(t *testing.T) {
 				return &coordv1.StatusResponse{ClusterId: "c", LeaderAddress: leader}
 			},
 		} {
-			lis := bufconn.Listen(1 << 16)
-			at[addr] = lis
-			srv := grpc.NewServer()
-			coordv1.RegisterClusterServiceServer(srv, witness{says: says})
-			go func() { _ = srv.Serve(lis) }() // until Stop
-			defer srv.Stop()
+			at[addr] = startWitness(t, says)
 		}
 		dial := func(ctx context.Context, addr string) (net.Conn, error) { return at[addr].DialContext(ctx) }
 		p := New(Config{Endpoints: []string{leader, follower}, Dial: dial, Logger: slog.Default(), Now: newTestClock()})
@@ -86,14 +91,9 @@ func TestAddressesOfANameAreCompared(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				at := make(map[string]*bufconn.Listener)
 				for addr, cluster := range map[string]string{one: "a", two: tc.second} {
-					lis := bufconn.Listen(1 << 16)
-					at[addr] = lis
-					srv := grpc.NewServer()
-					coordv1.RegisterClusterServiceServer(srv, witness{says: func() *coordv1.StatusResponse {
+					at[addr] = startWitness(t, func() *coordv1.StatusResponse {
 						return &coordv1.StatusResponse{ClusterId: cluster, NodeId: addr, ProcessId: addr, Leading: addr == one || cluster != "a"}
-					}})
-					go func() { _ = srv.Serve(lis) }() // until Stop
-					defer srv.Stop()
+					})
 				}
 				dial := func(ctx context.Context, addr string) (net.Conn, error) {
 					switch addr {
@@ -121,4 +121,64 @@ func TestAddressesOfANameAreCompared(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A remoteConn reports the address that was dialled.
+type remoteConn struct {
+	net.Conn
+	addr string
+}
+
+func (c remoteConn) RemoteAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(c.addr))
+}
+
+// A cluster loses its quorum, and is restored on another machine that takes over a node's name. The old node keeps
+// responding on the client's connection, so only a new connection can end the outage.
+func TestNameThatMovesToARestoredClusterIsRedialled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const name, oldIP, newIP = "n1:1", "127.0.0.1", "127.0.0.2"
+		var lost, moved atomic.Bool
+		members := []*coordv1.Member{{Id: "n1", ClientAddress: name}}
+		at := map[string]*bufconn.Listener{
+			oldIP: startWitness(t, func() *coordv1.StatusResponse {
+				return &coordv1.StatusResponse{ClusterId: "old", NodeId: "n1", Members: members, Leading: !lost.Load()}
+			}),
+			newIP: startWitness(t, func() *coordv1.StatusResponse {
+				return &coordv1.StatusResponse{ClusterId: "new", RestoredFrom: []string{"old"}, NodeId: "n1", Members: members, Leading: true}
+			}),
+		}
+		ip := func() string {
+			if moved.Load() {
+				return newIP
+			}
+			return oldIP
+		}
+		var dials atomic.Int64
+		p := New(Config{
+			Endpoints: []string{name}, Logger: slog.New(slog.DiscardHandler), Now: newTestClock(),
+			Lookup: func(context.Context, string) ([]string, error) { return []string{ip()}, nil },
+			Dial: func(ctx context.Context, _ string) (net.Conn, error) {
+				dials.Add(1)
+				conn, err := at[ip()].DialContext(ctx)
+				return remoteConn{conn, ip() + ":1"}, err
+			},
+		})
+		defer p.Close()
+		if _, err := p.AwaitRoute(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+
+		lost.Store(true)
+		time.Sleep(time.Minute)
+		if _, err := p.AwaitRoute(t.Context()); !errors.Is(err, rpcerror.ErrNoLeader) || dials.Load() != 1 {
+			t.Errorf("before the name moves: got %v after %d dials, want no leader after one", err, dials.Load())
+		}
+
+		moved.Store(true)
+		time.Sleep(5 * time.Second)
+		if _, err := p.AwaitRoute(t.Context()); err != nil || p.ClusterID() != "new" {
+			t.Errorf("after the name has moved: got %v in cluster %s, want a route to the new cluster", err, p.ClusterID())
+		}
+	})
 }
