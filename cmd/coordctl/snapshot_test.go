@@ -73,8 +73,9 @@ func TestSnapshotOfSeveralClusters(t *testing.T) {
 // shown although another endpoint refuses connections.
 func TestSaveWithoutLeader(t *testing.T) {
 	refuse := func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
-		st, err := status.New(codes.Unavailable, "SaveSnapshot: no leader is known at this node; try again, or use another node").
-			WithDetails(&errdetails.ErrorInfo{Domain: rpcerror.Domain, Reason: "NO_LEADER"})
+		e := rpcerror.New("SaveSnapshot", "no leader is known at this node", "try again, or use another node")
+		st, err := status.New(codes.Unavailable, e.Error()).
+			WithDetails(&errdetails.ErrorInfo{Domain: rpcerror.Domain, Reason: "NO_LEADER", Metadata: e.Metadata()})
 		if err != nil {
 			return err
 		}
