@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/clitest"
 )
 
@@ -76,8 +75,4 @@ func TestCleanupSaysWhereItStopped(t *testing.T) {
 	defer cancel()
 	n := fullNode{step: func() error { cancel(); return nil }}
 	n.expect(ctx, t, "session revoke --principal a -y", "stopped early")
-}
-
-func TestCleanupAtAnOldNode(t *testing.T) {
-	fullNode{}.expect(t.Context(), t, "purge jobs", app.NotUpgraded)
 }

@@ -157,7 +157,7 @@ func TestMountsAreUpdated(t *testing.T) {
 	}
 }
 
-// existingOverlay has typical patches for release 0.3.0's manifests. They depend on the positions of list items. The API
+// existingOverlay has typical patches for the manifests. They depend on the positions of list items. The API
 // server would also reject ScheduleAnyway if that constraint had minDomains.
 const existingOverlay = `
 patches:

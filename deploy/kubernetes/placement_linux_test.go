@@ -54,7 +54,7 @@ func testDrain(c *controlPlane, replicas int) {
 	c.expect(separate...)
 }
 
-// testUpgradeSeparatesPods starts without the anti-affinity rule, like release 0.3.0. Its drain is the negative
+// testUpgradeSeparatesPods starts without the anti-affinity rule. Its drain is the negative
 // control for testDrain.
 func testUpgradeSeparatesPods(c *controlPlane) {
 	c.provision(3)

@@ -124,7 +124,6 @@ groups:
           description: 'Scheduled backups on {{ $labels.instance }} have been failing for 15 minutes. Run "coordctl status" to see the error.'
           runbook: docs/monitoring.md#coorddbackupfails
 
-      # Nodes up to 0.3.0 report no lifetime, so only the fixed thresholds apply to them.
       - alert: CoorddCertificateExpires
         expr: (coord_certificate_expiry_timestamp_seconds - time() < 14 * 86400 unless coord_certificate_expiry_timestamp_seconds - time() >= coord_certificate_lifetime_seconds / 6) unless (coord_certificate_expiry_timestamp_seconds - time() < 2 * 86400 unless coord_certificate_expiry_timestamp_seconds - time() >= coord_certificate_lifetime_seconds / 12)
         for: 1m

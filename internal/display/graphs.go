@@ -14,7 +14,7 @@ import (
 const maxChain = 8
 
 // Graphs holds two graphs that describe which clients are waiting for each other. Either graph may be
-// nil or incomplete, for example because the node runs an older release or the user lacks permission.
+// nil or incomplete, for example because the user lacks permission.
 type Graphs struct {
 	// Waits contains dependencies that are known for certain. A waiting call can declare which objects
 	// its caller already holds (the call's lineage), and this graph is built from those declarations.

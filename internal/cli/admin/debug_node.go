@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
@@ -39,10 +37,7 @@ func (c *debugCollector) collectNode(ctx context.Context, v *nodeJSON) (result d
 		return c.receiveFiles(ctx, service, &result)
 	})
 	result.err = err
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		result.Error = "this node runs " + display.Quote(v.Version) + ", which cannot collect diagnostics; copy its log manually"
-	case err != nil:
+	if err != nil {
 		result.Error = app.CallError("debug", target, err).Reason
 	}
 	return result

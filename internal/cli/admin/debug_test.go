@@ -30,16 +30,16 @@ func (n *debugNode) CollectDebug(_ *coordv1.CollectDebugRequest, ss grpc.ServerS
 	return ss.Send(&coordv1.CollectDebugResponse{File: "log.txt"})
 }
 
-// The archive is written although one node is of an older release and another one is down. All of its files
+// The archive is written although one node fails and another one is down. All of its files
 // are below one folder, whatever the nodes send.
 func TestDebug(t *testing.T) {
 	members := []*coordv1.Member{{Id: "id1"}, {Id: "id2"}, {Id: "id3", Name: "n3", ClientAddress: clitest.UnusedAddress(t)}}
 	status := func(id, name string) clusterNode {
 		return clusterNode{status: &coordv1.StatusResponse{ClusterId: "aaa", NodeId: id, NodeName: name, Members: members, Version: "v1"}}
 	}
-	present, old := &debugNode{status("id1", "n/1")}, status("id2", "n2")
+	present, failing := &debugNode{status("id1", "n/1")}, status("id2", "n2")
 	endpoints := clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, present) }) + "," +
-		clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, &old) })
+		clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, &failing) })
 	file := filepath.Join(t.TempDir(), "fault.tar.gz")
 	debug := func() (code int, out string) {
 		var text bytes.Buffer
@@ -47,7 +47,7 @@ func TestDebug(t *testing.T) {
 		return code, text.String()
 	}
 	code, out := debug()
-	if code != 0 || !strings.Contains(out, "complete data from 1 of 3 nodes") || !strings.Contains(out, "n2: this node runs v1, which cannot collect") {
+	if code != 0 || !strings.Contains(out, "complete data from 1 of 3 nodes") || !strings.Contains(out, "n2: method CollectDebug not implemented") {
 		t.Fatalf("exit code %d: %s", code, out)
 	}
 	files := readArchive(t, file)

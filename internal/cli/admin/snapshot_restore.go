@@ -81,7 +81,7 @@ leaving only fencing tokens to protect your data.
 Exit codes:
 
     0  the cluster accepts sessions
-    5  rejected by the cluster: a member is running an older coordd
+    5  rejected by the cluster: permission denied
     6  cluster unavailable
    76  outcome unknown
   124  timed out`,

@@ -14,7 +14,6 @@ func TestStatusComparesSettings(t *testing.T) {
 		state, problem string
 	}{
 		"same":        {[]*coordv1.StatusResponse{{AccessControl: "x"}, {AccessControl: "x"}}, stateOK, ""},
-		"old release": {[]*coordv1.StatusResponse{{AccessControl: "x"}, {}}, stateOK, ""},
 		"different":   {[]*coordv1.StatusResponse{{AccessControl: "x"}, {AccessControl: "y"}, {AccessControl: "x"}}, stateDegraded, "access control (a, c: x; b: y)"},
 		"single node": {[]*coordv1.StatusResponse{{BootstrapsAlone: true}}, stateOK, ""},
 		"grown":       {[]*coordv1.StatusResponse{{BootstrapsAlone: true}, {}}, stateDegraded, "--join a:1,b:1"},
@@ -32,7 +31,7 @@ func TestStatusComparesSettings(t *testing.T) {
 	}
 }
 
-// A replaced node of an older release reports its stale member list, and no cluster id.
+// A replaced node can report its stale member list, and no cluster id.
 func TestStatusIgnoresStaleMemberList(t *testing.T) {
 	s := &survey{endpoints: make([]nodeJSON, 2)}
 	s.endpoints[0].fill(&coordv1.StatusResponse{NodeId: "old", Members: []*coordv1.Member{{Id: "leader"}, {Id: "old"}}})

@@ -28,7 +28,7 @@ func (s *statusJSON) addWarnings(ctx context.Context, a *app.App) {
 		s.Warnings = usage.GetWarnings()
 		return err
 	})
-	if err == nil && len(s.Warnings) > 0 { // older nodes reject the call
+	if err == nil && len(s.Warnings) > 0 {
 		s.State = stateDegraded
 		s.Summary += "; capacity needs attention"
 	}

@@ -6,8 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
@@ -54,20 +52,13 @@ type upgradeJSON struct {
 func finishUpgrade(ctx context.Context, a *app.App) error {
 	const action = "upgrade finish"
 	var v upgradeJSON
-	tooOld := false
 	err := a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewClusterServiceClient(conn).FinishUpgrade(ctx, &coordv1.FinishUpgradeRequest{})
-		if tooOld = status.Code(err) == codes.Unimplemented; tooOld {
-			return nil // stop retrying, because no other node could finish the upgrade either
-		}
 		v = upgradeJSON{r.GetPreviousMachineVersion(), r.GetMachineVersion()}
 		return err
 	})
 	if err != nil {
 		return app.WithOutcome(err)
-	}
-	if tooOld {
-		return &app.Failure{Action: action, Reason: "a node is still running an older coordd", Hint: "upgrade that node first; see coordctl status", Code: app.ExitRefused}
 	}
 	text := fmt.Sprintf("the cluster has switched from version %d to version %d of the state machine", v.Previous, v.Version)
 	if v.Previous == v.Version {

@@ -8,9 +8,8 @@ import (
 )
 
 // ownSite matches the paths of coordctl's own source files. These paths depend on how the binary was
-// built: with -trimpath, from the module cache, or in a directory whose name starts with coordd. The
-// pattern also matches releases up to 0.2.0, which kept all of their CLI code in cmd/coordctl.
-var ownSite = regexp.MustCompile(`cmd/coordctl/|\bcoordd[^/]*/internal/cli/`)
+// built: with -trimpath, from the module cache, or in a directory whose name starts with coordd.
+var ownSite = regexp.MustCompile(`\bcoordd[^/]*/internal/cli/`)
 
 // IsOwnSite reports whether a file:line location is in coordctl's own source code. Clients record
 // where they acquired a lock, but a location inside coordctl is of no use to the user. IsOwnSite

@@ -9,7 +9,6 @@ import (
 func TestIsOwnSite(t *testing.T) {
 	_, file, _, _ := runtime.Caller(0)
 	for at, want := range map[string]bool{
-		"coordd.dev/cmd/coordctl/acquire.go:195":                    true,
 		"coordd.dev/internal/cli/run/lock.go:60":                    true,
 		"/go/pkg/mod/coordd.dev@v1.0.0/internal/cli/run/lock.go:60": true,
 		"/src/coordd/internal/cli/run/lock.go:60":                   true,

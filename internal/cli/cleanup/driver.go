@@ -195,7 +195,7 @@ func (d *driver) call(ctx context.Context, p *part, token string, progress *app.
 		step = out.GetProgress()
 		d.answered = d.answered || err == nil || app.ReasonOf(err) == coordv1.Reason_REASON_NO_LEADER
 		d.done.AtLeast = d.done.AtLeast || token != "" && err != nil // even a rejected call may have committed some steps
-		return app.WithUpgradeHint(d.action, err)
+		return err
 	}, func(f *app.Failure) bool {
 		retry := d.answered && (f.IsOutage() || app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNKNOWN_OUTCOME)
 		if retry {

@@ -56,7 +56,7 @@ func showUsage(ctx context.Context, a *app.App, req *coordv1.GetUsageRequest) er
 	var out *coordv1.GetUsageResponse
 	err = nodes.Call(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		out, err = coordv1.NewUsageServiceClient(conn).GetUsage(ctx, req)
-		return app.WithUpgradeHint(action, err)
+		return err
 	})
 	if err != nil {
 		return err
@@ -162,9 +162,6 @@ func (u *usageJSON) write(t *app.Table, prefix string) {
 			writeResources(t, o.Resources, o.Kind+" "+display.QuoteFull(o.Name))
 		}
 		t.Row("to clean up one object, run `coordctl delete KIND NAME`, or `coordctl purge NAME` for a channel in use")
-	}
-	if !u.QuotasApply {
-		t.Row("\nQuotas do not apply, and usage is not tracked per client, until the cluster is upgraded; see coordctl status")
 	}
 	if len(u.Warnings) > 0 {
 		t.Row()

@@ -134,9 +134,9 @@ func recvCommand(a *app.App) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if f.ack {
 			cmd.Annotations[app.RunsCommand] = ""
-			return explainCapacity(recvAckCommand(a, cmd, &f, args), f.capacity)
+			return recvAckCommand(a, cmd, &f, args)
 		}
-		return explainCapacity(recvPrintCommand(a, cmd, &f, args), f.capacity)
+		return recvPrintCommand(a, cmd, &f, args)
 	}
 	return cmd
 }

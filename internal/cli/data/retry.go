@@ -126,7 +126,7 @@ Exit codes: 0 success, 3 channel not found, 5 rejected by the cluster.`,
 			case missing:
 				return &app.Failure{Action: action, Reason: noSuchChannel, Hint: "pass --capacity N to create it", Code: app.ExitNotFound}
 			}
-			return explainCapacity(run.PolicyError(action, args[0], p, err), capacity)
+			return run.PolicyError(action, args[0], p, err)
 		})
 	}
 	return cmd

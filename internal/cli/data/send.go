@@ -115,21 +115,13 @@ func sendCommand(a *app.App) *cobra.Command {
 		f.lines = f.lines && !f.raw // with --raw, the argument "-" does not imply --lines
 		s := &sender{App: a, sendFlags: &f, name: args[0], action: "send " + display.Quote(args[0])}
 		return s.withPosition(a.WithSession(cmd.Context(), s.action, func(ctx context.Context, c *client.Client) error {
-			return explainCapacity(s.run(ctx, c, values), f.capacity)
+			return s.run(ctx, c, values)
 		}))
 	}
 	return cmd
 }
 
 const capacityHelp = "channel capacity, 0 to 1048576; -1 accepts any capacity"
-
-// explainCapacity names the capacity as the cause if err reports that the cluster is too old for it.
-func explainCapacity(err error, capacity int) error {
-	if f, ok := errors.AsType[*app.Failure](err); ok && capacity > core.DefaultCapacity && errors.Is(f.Err, errors.ErrUnsupported) {
-		f.Reason = "the cluster has a node that is too old for a capacity above 65536"
-	}
-	return err
-}
 
 // resizeChannel implements send --resize.
 func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) error {
@@ -153,7 +145,7 @@ func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) 
 			f.Reason = noSuchChannel
 			f.Hint = "pass --capacity the next time you use the channel"
 		}
-		return explainCapacity(err, capacity)
+		return err
 	})
 }
 
@@ -190,7 +182,7 @@ different capacity or codec.`,
 			if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
 				f.Reason, f.Hint = noSuchChannel, "pass --capacity N to create and close it"
 			}
-			return explainCapacity(err, capacity)
+			return err
 		})
 	}
 	return cmd

@@ -62,8 +62,6 @@ func checkRight(a *app.App, cmd *cobra.Command, req *coordv1.CheckRightRequest) 
 		return err
 	})
 	switch {
-	case code == codes.Unimplemented:
-		return &app.Failure{Action: "can-i", Reason: app.NotUpgraded, Hint: app.UpgradeHint, Code: app.ExitRefused}
 	case code == codes.InvalidArgument:
 		return app.UsageError(cmd, app.AsFailure(err).Reason)
 	case err != nil:

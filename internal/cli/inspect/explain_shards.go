@@ -46,7 +46,7 @@ func (e *explainer) asShards(ctx context.Context, d *coordv1.Description) (*expl
 }
 
 // nodeKnowsSet reports whether a node remembers that the semaphore is a shard set, even though it
-// currently has no workers. Older nodes do not track this.
+// currently has no workers.
 func (e *explainer) nodeKnowsSet(ctx context.Context) (known bool) {
 	_ = e.nodes.Call(ctx, e.action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewOverviewServiceClient(conn).GetObject(ctx,

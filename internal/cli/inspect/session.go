@@ -149,10 +149,6 @@ func fetchSessions(ctx context.Context, a *app.App, action, principal string) (l
 			}
 		}
 	})
-	isOther := func(s *coordv1.Session) bool { return principal != "" && s.GetWho().GetPrincipal() != principal }
-	if slices.ContainsFunc(list.GetSessions(), isOther) { // an older leader ignores the principal filter
-		err = &app.Failure{Action: action, Reason: app.NotUpgraded, Hint: app.UpgradeHint, Code: app.ExitRefused}
-	}
 	return list, own, err
 }
 

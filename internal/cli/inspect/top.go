@@ -31,7 +31,7 @@ terminal, or with --once, top prints the first 20 rows of each list and exits.
 Exit codes:
 
   0  success, even if you lack permission for some views
-  5  rejected by the cluster: the nodes are too old or the credentials are invalid
+  5  rejected by the cluster: the credentials are invalid
   6  cluster unavailable at startup (during later outages, top keeps retrying)`
 
 func topCommand(a *app.App) *cobra.Command {
@@ -115,9 +115,6 @@ func topFailure(err error) error {
 	}
 	if _, ok := errors.AsType[*app.Failure](err); ok || err == nil {
 		return err
-	}
-	if errors.Is(err, top.ErrTooOld) {
-		return &app.Failure{Action: "top", Reason: "the nodes are too old for this command", Hint: app.UpgradeHint + ". Until then, use coordctl get all -w", Code: app.ExitRefused}
 	}
 	return &app.Failure{Action: "top", Reason: err.Error(), Hint: "to print a report without a terminal, run: coordctl top --once", Code: app.ExitFailed}
 }

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
@@ -45,9 +42,6 @@ func (c *topCluster) Change(ctx context.Context, call top.Call) error {
 	f, failed := errors.AsType[*app.Failure](n.Call(ctx, "", call))
 	if !failed {
 		return nil
-	}
-	if status.Code(f.Err) == codes.Unimplemented {
-		f.Reason, f.Hint = app.NotUpgraded, app.UpgradeHint
 	}
 	return actionError(f, f.MaybeDone)
 }

@@ -15,7 +15,6 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cli/clitest"
 	"coordd.dev/internal/cli/top"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/testenv"
@@ -48,7 +47,6 @@ func TestTopTellsUnknownOutcomesFromFailures(t *testing.T) {
 	}{
 		{[]error{refused, refused}, false, "connection refused"},
 		{[]error{refused, ended}, false, "the hold has ended"},
-		{[]error{status.Error(codes.Unimplemented, "unknown method")}, false, app.UpgradeHint},
 		{[]error{broken, refused}, true, "EOF"},
 		{[]error{apierror.SafeToRetry("RevokeHold", "the leader changed"), ended}, true, "the hold has ended"},
 		{[]error{broken, ended}, true, "the hold has ended"},
@@ -104,23 +102,5 @@ func TestTopSendsBackNoMoreThanItShowed(t *testing.T) {
 	}
 	if moved, err := c.Redrive(t.Context(), "jobs", "failed", 2); moved != 2 || err != nil {
 		t.Errorf("%d, %v", moved, err)
-	}
-}
-
-// An oldNode has Status, but no OverviewService.
-type oldNode struct {
-	coordv1.UnimplementedClusterServiceServer
-}
-
-func (oldNode) Status(context.Context, *coordv1.StatusRequest) (*coordv1.StatusResponse, error) {
-	return &coordv1.StatusResponse{LeaderId: "a", Ready: true}, nil
-}
-
-func TestTopAsksToUpgradeOldNodes(t *testing.T) {
-	addr := clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, oldNode{}) })
-	var out, errs strings.Builder
-	code := execute(t.Context(), []string{"top", "--timeout", "60", "--endpoints", addr}, nil, &out, &errs, nil)
-	if code != app.ExitRefused || out.Len() > 0 || !strings.Contains(errs.String(), "too old for this command; "+app.UpgradeHint) {
-		t.Errorf("exit code %d\n%s%s", code, &out, &errs)
 	}
 }

@@ -9,8 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
@@ -190,8 +188,6 @@ func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
 			Action: u.action, Reason: "nobody holds a " + display.Kind(u.kind) + " with this name",
 			Hint: "to search all kinds of objects, run: coordctl get all " + shell.Operand(u.name), Code: app.ExitNotFound,
 		}
-	case holders[0].GetSeq() == 0: // an older leader does not report sequence numbers
-		return nil, u.notUpgradedError(holders[0])
 	case len(chosen) == 0:
 		f := &app.Failure{Action: u.action, Reason: "that hold has ended or never existed", Hint: "omit --session and --seq only if you mean the current holder", Code: app.ExitNotFound}
 		if len(holders) >= minHoldersListed {
@@ -245,8 +241,6 @@ func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 	switch {
 	case !ok:
 		return err
-	case status.Code(f.Err) == codes.Unimplemented:
-		return u.notUpgradedError(p)
 	case app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNFIT && !display.HasLease(p) && !u.now:
 		f.Hint = "end it immediately with --now"
 	case f.Code == app.ExitNotFound && !f.MaybeDone:
@@ -255,13 +249,6 @@ func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 		f.Reason = "the hold of " + display.Party(p) + " has already ended"
 	}
 	return app.WithOutcome(f)
-}
-
-func (u *unlocker) notUpgradedError(p *coordv1.Party) error {
-	return &app.Failure{
-		Action: u.action, Reason: app.NotUpgraded, Code: app.ExitRefused,
-		Hint: "upgrade all nodes, or revoke a whole session: coordctl session revoke " + display.SessionID(p.GetSessionId()),
-	}
 }
 
 // revokedText describes whose hold was revoked, and the consequences.
@@ -293,10 +280,10 @@ func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) 
 	return s
 }
 
-// unlockLine returns the command line that revokes p's hold. It returns "" if the leader is too old to
-// revoke a single hold, or if the object's name looks like a flag.
+// unlockLine returns the command line that revokes p's hold. It returns "" if the object's name looks
+// like a flag.
 func (e *explainer) unlockLine(d *coordv1.Description, p *coordv1.Party) string {
-	if p.GetSeq() == 0 || strings.HasPrefix(d.GetName(), "-") {
+	if strings.HasPrefix(d.GetName(), "-") {
 		return ""
 	}
 	s := e.unlockCommandLine(d.GetKind(), d.GetName(), p.GetSessionId())

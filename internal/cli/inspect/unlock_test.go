@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
@@ -20,12 +18,11 @@ import (
 type failingLeader struct {
 	coordv1.UnimplementedInspectServiceServer
 	coordv1.UnimplementedObjectServiceServer
-	seq uint64
 	err error
 }
 
 func (l *failingLeader) DescribeObject(context.Context, *coordv1.DescribeObjectRequest) (*coordv1.DescribeObjectResponse, error) {
-	return &coordv1.DescribeObjectResponse{Description: &coordv1.Description{Holders: []*coordv1.Party{{SessionId: 42, Seq: l.seq}}}}, nil
+	return &coordv1.DescribeObjectResponse{Description: &coordv1.Description{Holders: []*coordv1.Party{{SessionId: 42, Seq: 1}}}}, nil
 }
 
 func (l *failingLeader) RevokeHold(context.Context, *coordv1.RevokeHoldRequest) (*coordv1.RevokeHoldResponse, error) {
@@ -33,16 +30,13 @@ func (l *failingLeader) RevokeHold(context.Context, *coordv1.RevokeHoldRequest) 
 }
 
 func TestUnlockFails(t *testing.T) {
-	const oldLeader = "too old for this operation; upgrade all nodes, or revoke a whole session: coordctl session revoke 000000000000002a"
 	for name, test := range map[string]struct {
 		leader *failingLeader
 		code   int
 		text   string
 	}{
-		"no seq":        {&failingLeader{}, app.ExitRefused, oldLeader},
-		"unimplemented": {&failingLeader{seq: 1, err: status.Error(codes.Unimplemented, "unknown method")}, app.ExitRefused, oldLeader},
-		"unknown":       {&failingLeader{seq: 1, err: apierror.SafeToRetry("revoke", "the leader has changed")}, app.ExitUnknown, app.OutcomeUnknownHint},
-		"released":      {&failingLeader{seq: 1, err: apierror.New(coordv1.Reason_REASON_NOT_FOUND, "", "ended", "", nil)}, app.ExitNotFound, "nothing was revoked"},
+		"unknown":  {&failingLeader{err: apierror.SafeToRetry("revoke", "the leader has changed")}, app.ExitUnknown, app.OutcomeUnknownHint},
+		"released": {&failingLeader{err: apierror.New(coordv1.Reason_REASON_NOT_FOUND, "", "ended", "", nil)}, app.ExitNotFound, "nothing was revoked"},
 	} {
 		addr := clitest.Serve(t, func(s *grpc.Server) {
 			coordv1.RegisterInspectServiceServer(s, test.leader)

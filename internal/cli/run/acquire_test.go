@@ -45,7 +45,7 @@ func (nodeWithoutSessions) Status(context.Context, *coordv1.StatusRequest) (*coo
 	return &coordv1.StatusResponse{ClusterId: "aaa", NodeId: "n1", Leading: true}, nil
 }
 
-func (n nodeWithoutSessions) Attach(grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse]) error {
+func (n nodeWithoutSessions) AttachMany(coordv1.SessionService_AttachManyServer) error {
 	return n.reason
 }
 

@@ -113,7 +113,7 @@ func (w *elementWorker) reject(ctx context.Context, c *client.Client, element el
 func (w *elementWorker) giveBack(ctx context.Context, c *client.Client, element elementHold, reason error) fate {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
 	defer cancel()
-	// If Fail returns an error, as it does on an old cluster, the element is still given back, but without the reason.
+	// If Fail returns an error, the element is still given back, but without the reason.
 	dead, err := element.Fail(ctx, reason)
 	if err != nil || !dead && !w.source.Follow {
 		return w.assumedFate(false)

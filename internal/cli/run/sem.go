@@ -24,7 +24,7 @@ permits at the same time.
 COORD_SLOT is set to the permit's number, from 0 to the limit minus 1. No two commands
 hold the same number at once, so you can use it to pick a GPU, a port or a worker ID. If
 the command holds several permits, the value is a list such as 0,2,3. The variable is not
-set if the command holds more than 4096 permits or if any node is too old to support it.
+set if the command holds more than 4096 permits.
 
 With --group, groups of waiters are served round-robin, so a tenant with many jobs cannot
 starve the others. Waiters that omit --group form a single group.

@@ -44,9 +44,5 @@ type Cluster interface {
 	Redrive(ctx context.Context, channel, deadLetter string, count int64) (moved int64, err error)
 }
 
-var (
-	// ErrUnknown indicates that an action may or may not have taken effect.
-	ErrUnknown = errors.New("the outcome is unknown")
-	// ErrTooOld indicates that none of the responding nodes implements OverviewService.
-	ErrTooOld = errors.New("the nodes are too old for coordctl top")
-)
+// ErrUnknown indicates that an action may or may not have taken effect.
+var ErrUnknown = errors.New("the outcome is unknown")

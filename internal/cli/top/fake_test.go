@@ -142,7 +142,7 @@ func newUser(t *testing.T, c Config, nodes ...*fakeNode) *user {
 	t.Helper()
 	cluster := &fakeCluster{nodes: nodes}
 	c.Cluster = cluster
-	first, err := readFirst(t.Context(), cluster, c.newQuery(viewObjects))
+	first, err := read(t.Context(), cluster, c.newQuery(viewObjects))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -107,19 +107,6 @@ func TestChoiceOfNode(t *testing.T) {
 	u.sees("STALE DATA, read 1m ago: no node answers", "limiter api")
 }
 
-func TestOldNodes(t *testing.T) {
-	old := newNode("")
-	old.failures["SearchObjects"] = status.Error(codes.Unimplemented, "unknown service")
-	u := newUser(t, Config{}, old, newNode(""))
-	u.sees("limiter api")
-	u.cluster.nodes = u.cluster.nodes[:1]
-	u.waits(DefaultInterval)
-	u.sees("too old for coordctl top. Upgrade the nodes")
-	if _, err := Report(t.Context(), u.config); !errors.Is(err, ErrTooOld) {
-		t.Error(err)
-	}
-}
-
 func TestOnlyYesConfirms(t *testing.T) {
 	u := newUser(t, Config{}, newNode(""))
 	u.types("y x Enter x 1 Y")

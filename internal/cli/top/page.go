@@ -148,15 +148,12 @@ func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 // refusal adds text that explains why the node rejected the view's query, and what the user can do.
 func (p *page) refusal(s *snapshot) {
 	reason := rpcerror.Strip(rpcerror.FromStatus(s.refusal)).Error()
-	switch {
-	case s.tooOld():
-		p.print(styleWarning, "This node is too old for coordctl top. Upgrade the nodes. To see their versions, run: coordctl status")
-	case status.Code(s.refusal) != codes.PermissionDenied:
+	if status.Code(s.refusal) != codes.PermissionDenied {
 		p.print(styleWarning, "The node rejected the request: "+reason)
-	default:
-		p.print(styleWarning, "Forbidden: "+reason)
-		if v := s.query.view; v == viewObjects || v == viewWaits {
-			p.print(stylePlain, "If you can read only some objects, specify them: coordctl top --kind lock 'deploy/*'")
-		}
+		return
+	}
+	p.print(styleWarning, "Forbidden: "+reason)
+	if v := s.query.view; v == viewObjects || v == viewWaits {
+		p.print(stylePlain, "If you can read only some objects, specify them: coordctl top --kind lock 'deploy/*'")
 	}
 }

@@ -73,16 +73,14 @@ type snapshot struct {
 	sessions   *coordv1.SearchSessionsResponse
 	contention *coordv1.GetContentionResponse
 	members    *coordv1.SurveyMembersResponse
-	usage      *coordv1.GetUsageResponse // nil if the node is too old or the user may not read it
+	usage      *coordv1.GetUsageResponse // nil if the user may not read it
 	activity   *coordv1.GetActivityResponse
 }
-
-func (s *snapshot) tooOld() bool { return status.Code(s.refusal) == codes.Unimplemented }
 
 // current reports whether the node is ready and has a leader, which means that its state is up to date.
 func (s *snapshot) current() bool { return s.status.GetLeaderId() != "" && s.status.GetReady() }
 
-// read executes a query. It prefers a node that supports the views and is up to date. If there is no such
+// read executes a query. It prefers a node that is up to date. If there is no such
 // node, it returns the response of the node with the highest applied index.
 func read(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
 	var best *snapshot
@@ -91,10 +89,10 @@ func read(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
 		switch {
 		case err != nil:
 			return err
-		case s.current() && !s.tooOld():
+		case s.current():
 			best = s
 			return nil
-		case best == nil, best.tooOld(), !s.tooOld() && s.status.GetAppliedIndex() > best.status.GetAppliedIndex():
+		case best == nil, s.status.GetAppliedIndex() > best.status.GetAppliedIndex():
 			best = s
 		}
 		return status.Error(codes.Unavailable, "another node may have newer state")
@@ -104,18 +102,6 @@ func read(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
 	}
 	cluster.Discover(best.status)
 	return best, nil
-}
-
-// readFirst performs the initial read. If it fails, top exits.
-func readFirst(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
-	s, err := read(ctx, cluster, q)
-	if err == nil && s.tooOld() { // retry with the newly discovered members, which may have been upgraded
-		s, err = read(ctx, cluster, q)
-	}
-	if err == nil && s.tooOld() {
-		return nil, ErrTooOld
-	}
-	return s, err
 }
 
 func readNode(ctx context.Context, conn grpc.ClientConnInterface, q query) (*snapshot, error) {
@@ -138,7 +124,7 @@ func readNode(ctx context.Context, conn grpc.ClientConnInterface, q query) (*sna
 // isRefusal reports whether an error affects only one view, rather than the whole node.
 func isRefusal(err error) bool {
 	code := status.Code(err)
-	return code == codes.PermissionDenied || code == codes.Unimplemented || code == codes.InvalidArgument
+	return code == codes.PermissionDenied || code == codes.InvalidArgument
 }
 
 func (s *snapshot) fill(ctx context.Context, node coordv1.OverviewServiceClient) (err error) {

@@ -13,7 +13,7 @@ const (
 )
 
 // Report returns all tabs as plain text, with the first rows of each list. A view that is forbidden says
-// so. The error is ErrTooOld, or that of Cluster.Read.
+// so. The error is that of Cluster.Read.
 func Report(ctx context.Context, c Config) (string, error) {
 	var b strings.Builder
 	l := layout{reportWidth, c.ASCII}
@@ -25,7 +25,7 @@ func Report(ctx context.Context, c Config) (string, error) {
 			continue
 		}
 		q.limit = reportRows
-		s, err := readFirst(ctx, c.Cluster, q)
+		s, err := read(ctx, c.Cluster, q)
 		if err != nil {
 			return "", err
 		}

@@ -18,11 +18,11 @@ import (
 )
 
 // Run shows the views in the terminal of the process until the user quits or ctx ends, and then restores
-// the terminal. If the first read fails, it returns ErrTooOld or the error of Cluster.Read without touching
+// the terminal. If the first read fails, it returns the error of Cluster.Read without touching
 // the terminal. If an action is still under way at the end, Run cancels it, and returns the text of its
 // outcome for the caller to print. After Ctrl-C or a termination signal, the error is an [*app.SignalError].
 func Run(ctx context.Context, c Config) (lastAction string, err error) {
-	first, err := readFirst(ctx, c.Cluster, c.newQuery(viewObjects))
+	first, err := read(ctx, c.Cluster, c.newQuery(viewObjects))
 	if err != nil {
 		return "", err
 	}

@@ -67,7 +67,6 @@ func TestUnknownOutcomesAreCalledUnknown(t *testing.T) {
 		{apierror.SafeToRetry("revoke", "the leader could not confirm that the change was committed"), unknown},
 		{apierror.Overloaded("revoke", "too much waits"), nothing},
 		{apierror.New(coordv1.Reason_REASON_BUSY, "", "the channel is full", "", nil), nothing},
-		{status.Error(codes.Unimplemented, "unknown method"), nothing},
 	} {
 		if got := problemOfChange(c.err); got.Title != c.want {
 			t.Errorf("%v: got %v, want %s", c.err, got, c.want)

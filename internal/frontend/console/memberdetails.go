@@ -19,8 +19,7 @@ type detail struct {
 	Class      string // "bad", "late", "remark" or empty
 }
 
-// setDetails fills in what a member reports about itself. d is nil if the member reported no details, for example
-// because it runs an older release.
+// setDetails fills in what a member reports about itself. d is nil if the member reported no details.
 func (r *memberRow) setDetails(d *coordv1.MemberDetails) {
 	if d == nil {
 		unknown := detail{Text: "not reported", Class: "remark"}

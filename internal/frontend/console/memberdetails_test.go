@@ -33,8 +33,8 @@ func TestMemberDetails(t *testing.T) {
 			t.Errorf("%s: got %+v, want a cell %+v", tt.details, row, tt.want)
 		}
 	}
-	var older memberRow
-	if older.setDetails(nil); older.Certificate.Text != "not reported" {
-		t.Errorf("an older release is shown as %+v", older)
+	var silent memberRow
+	if silent.setDetails(nil); silent.Certificate.Text != "not reported" {
+		t.Errorf("a member without details is shown as %+v", silent)
 	}
 }

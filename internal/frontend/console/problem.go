@@ -53,8 +53,6 @@ func problemOfChange(err error) *problem {
 	}
 	st := status.Convert(err)
 	switch code := st.Code(); {
-	case code == codes.Unimplemented:
-		p.status, p.Title, p.Text = http.StatusConflict, "Nothing was done", "The leader runs an older release that does not support this operation. Upgrade all nodes."
 	case code == codes.Unavailable, // includes NO_LEADER, which can be returned after a change took effect
 		code == codes.Unknown, code == codes.Internal, len(st.Details()) == 0: // the server's rejections always have details
 		p.status, p.Title = http.StatusGatewayTimeout, "The outcome is unknown"

@@ -16,7 +16,6 @@ import (
 // update would scan the node's entire state.
 type usagePage struct {
 	Warnings                  [][]textPart
-	QuotasApply               bool
 	Cluster                   []share
 	Clients, Prefixes         []usageRow
 	MoreClients, MorePrefixes int64
@@ -49,7 +48,7 @@ func (c *Console) loadUsage(ctx context.Context, v *view) error {
 	if client := principal + host; client != "" {
 		v.Title = "Usage of " + shorten(client)
 	}
-	page := &usagePage{QuotasApply: r.GetQuotasApply(), Cluster: newShares(r.GetCluster()), MoreClients: r.GetMoreClients()}
+	page := &usagePage{Cluster: newShares(r.GetCluster()), MoreClients: r.GetMoreClients()}
 	page.Warnings = warningsOf(r)
 	for _, u := range r.GetClients() {
 		name := link{Text: display.Sanitize(u.GetName())}

@@ -144,13 +144,9 @@ func ReplacedError(own Cluster, nodes []NodeStatus) error {
 
 // Successor returns the cluster that was restored from a backup of old, or the zero Cluster if
 // there is none. If there are several, it returns an error.
-//
-// Nodes from older releases, which report no process ID, also do not report which cluster they were
-// restored from. Successor assumes that they were restored from old, so the caller must omit any nodes for
-// which that is impossible.
 func Successor(old Cluster, nodes []NodeStatus) (Cluster, error) {
 	groups := groupByCluster(slices.DeleteFunc(slices.Clone(nodes), func(n NodeStatus) bool {
-		return !RestoredFrom(n.Status, old) && n.Status.GetProcessId() != ""
+		return !RestoredFrom(n.Status, old)
 	}))
 	switch len(groups) {
 	case 0:
@@ -194,13 +190,13 @@ func findCopies(nodes []NodeStatus) (groups [][]NodeStatus) {
 	seen := make(map[string]bool)
 	for i, n := range nodes {
 		id, process := n.Status.GetNodeId(), n.Status.GetProcessId()
-		if id == "" || process == "" || seen[id] {
+		if id == "" || seen[id] {
 			continue
 		}
 		seen[id] = true
 		same := []NodeStatus{n}
 		for _, m := range nodes[i+1:] {
-			if p := m.Status.GetProcessId(); m.Status.GetNodeId() == id && p != "" && p != process {
+			if m.Status.GetNodeId() == id && m.Status.GetProcessId() != process {
 				same = append(same, m)
 			}
 		}

@@ -64,12 +64,12 @@ func TestCopyIsFoundBesideRestart(t *testing.T) {
 	}
 }
 
-// Nodes without a process id are of an old release, which does not report that its cluster was
-// restored.
 func TestSuccessor(t *testing.T) {
 	old := endpoint.Cluster{ID: "a"}
 	restored := node("n1", "b", "x", "p1")
 	restored.Status.RestoredFrom = []string{"z", "a"}
+	another := node("n2", "c", "y", "p2")
+	another.Status.RestoredFrom = []string{"a"}
 	for name, tc := range map[string]struct {
 		nodes     []endpoint.NodeStatus
 		want      string
@@ -78,8 +78,7 @@ func TestSuccessor(t *testing.T) {
 		"no node":            {nil, "", false},
 		"another cluster":    {[]endpoint.NodeStatus{node("n2", "c", "y", "p2")}, "", false},
 		"restored cluster":   {[]endpoint.NodeStatus{node("n2", "c", "y", "p2"), restored}, "b", false},
-		"old release":        {[]endpoint.NodeStatus{node("n2", "c", "y", "")}, "c", false},
-		"two are candidates": {[]endpoint.NodeStatus{node("n2", "c", "y", ""), restored}, "", true},
+		"two are candidates": {[]endpoint.NodeStatus{another, restored}, "", true},
 	} {
 		got, err := endpoint.Successor(old, tc.nodes)
 		if got.ID != tc.want || (err != nil) != tc.wantError {

@@ -33,5 +33,5 @@
 //     load balancer might route a new connection to a different node.
 //
 // To decide whether two nodes belong to the same cluster, the package compares only the IDs that both
-// nodes report. An ID can be missing if a node has not joined a cluster yet or runs an older release.
+// nodes report. An ID can be missing if a node has not joined a cluster yet.
 package endpoint
