@@ -39,16 +39,6 @@ func NewTable() Table {
 	}
 }
 
-// Room is an alias for [Table].
-//
-// Deprecated: Use [Table].
-type Room = Table
-
-// NewRoom returns an empty table.
-//
-// Deprecated: Use [NewTable].
-func NewRoom() Table { return NewTable() }
-
 // SetLedger sets the ledger that tracks and enforces quotas for limiters. A copy made by Copy shares
 // the ledger until SetLedger is called on the copy.
 func (t *Table) SetLedger(l *quota.Ledger) { t.ledger = l }
