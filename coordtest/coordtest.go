@@ -90,22 +90,7 @@ func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 		n.start()
 	}
 	c.Leader()
-	c.awaitLatestVersion()
 	return c
-}
-
-// awaitLatestVersion waits until all cluster features are enabled. The leader enables them only after
-// hearing from every node, so the test must not kill a node before then.
-func (c *Cluster) awaitLatestVersion() {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
-	if !c.anyNode(ctx, func(ctx context.Context, p *process) bool {
-		latest := p.replica.Progress().Version
-		return p.replica.AwaitVersion(ctx, latest) == latest
-	}) {
-		c.t.Fatalf("coordtest: the nodes did not agree on a version within %v", waitTimeout)
-	}
 }
 
 func (c *Cluster) members() (all []raftstore.Member) {

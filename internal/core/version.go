@@ -18,11 +18,6 @@ const (
 	VersionOfCheckpoints = 2 // adds Checkpoint and HashReport
 	VersionOfRestores    = 2 // adds the commands that restore a backup
 
-	// VersionOfResize is the version from which nodes accept a semaphore resize. A new cluster might use
-	// FirstVersion until its leader has reached every member. A semaphore resized during that time would
-	// permanently reject handles with other limits.
-	VersionOfResize = 2
-
 	VersionOfNumbers = 3 // derives session IDs and revisions after a restore from the time of the restore
 
 	VersionOfSkipRestoreWait = 4 // adds SkipRestoreWait
@@ -75,9 +70,6 @@ const (
 	VersionOfResultData = 11 // limits the data in stored results, and writes equal data to snapshots once (rule B10)
 	VersionOfLockDelays = 11 // a lock-delay survives a condition variable's Wait, and applies after a revocation (rule E1)
 	VersionOfLostTasks  = 11 // ChangeCutShort reports how many tasks were lost (rule E4)
-
-	// VersionOfRawCertificates changes no result. It tells a follower that any leader maps forwarded certificate names to principals.
-	VersionOfRawCertificates = 11
 
 	VersionOfLastingCuts  = 12 // a wait group stays cut short until it is deleted; adds Op.Unfinished (rule E4)
 	VersionOfExactRetries = 12 // a request ID identifies one call for at least a TTL (rule B6)

@@ -27,6 +27,9 @@ func (n *Node) openEngine(ctx context.Context) (engine raftstore.Engine, storage
 	if by := n.identity.ClaimedBy(); by != "" {
 		return nil, nil, n.claimedError(by)
 	}
+	if err := n.checkReleases(ctx); err != nil {
+		return nil, nil, err
+	}
 	if n.cfg.Engine == EngineEtcd {
 		engine, storage, err = n.openEtcd(ctx)
 	} else {

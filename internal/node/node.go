@@ -304,7 +304,7 @@ func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 		Replica: n.replica, Log: log, Capacity: n.capacity, BacklogBytes: n.cfg.Memory.share(16, stream.MaxBacklogBytes),
 		WatchBytes: n.cfg.Memory.share(8, watchbuffer.MaxBytes),
 		Rights:     access.rights, Audit: access.audit, TLS: n.tls.client, ClientCertAuth: n.cfg.ClientCertAuth,
-		BootstrapsAlone: n.bootstrapsAlone(), InitialVersion: n.identity.InitialVersion, Removed: n.wasRemoved,
+		BootstrapsAlone: n.bootstrapsAlone(), Removed: n.wasRemoved,
 		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
 		PerClient: n.cfg.perClient(),
 		Locate:    n.locate, Dial: n.mux.DialCalls, Ask: n.askPeer, Heard: n.mux.ReportedAddress, Contact: n.contact,
@@ -321,10 +321,11 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 	defer n.storeLogIndex()
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
-	watched := make(chan error, 4)
+	watched := make(chan error, 5)
 	running.Go(func() { watched <- n.watchReadiness(watching, log) })
 	running.Go(func() { watched <- n.mux.TrackLastSeen(watching) })
 	running.Go(func() { watched <- n.watchClaims(watching, log) })
+	running.Go(func() { watched <- n.watchReleases(watching) })
 	running.Go(func() { watched <- n.data.run(watching) })
 	running.Go(func() { n.watchConflicts(watching, log.Engine()) })
 	running.Go(func() { n.trackLogIndex(watching) })

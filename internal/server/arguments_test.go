@@ -238,7 +238,6 @@ func TestInvalidArgumentsOfOtherObjects(t *testing.T) {
 		"update: no verb":        updateWith(func(op *coordv1.MapOp) { op.Verb = 0 }),
 		"update: unknown verb":   updateWith(func(op *coordv1.MapOp) { op.Verb = 99 }),
 		"update: load":           updateWith(func(op *coordv1.MapOp) { op.Verb = coordv1.MapVerb_MAP_VERB_LOAD }),
-		"update: no key":         updateWith(func(op *coordv1.MapOp) { op.Key = nil }),
 		"update: long key":       updateWith(func(op *coordv1.MapOp) { op.Key = make([]byte, 1025) }),
 		"update: long value":     updateWith(func(op *coordv1.MapOp) { op.Value = []byte(long) }),
 		"update: long old value": updateWith(func(op *coordv1.MapOp) { op.Old = []byte(long) }),

@@ -72,7 +72,6 @@ func TestRetryWithTryLeavesTheCallWaiting(t *testing.T) {
 func TestRequestIDOfAnotherMethod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		p := n.newUnaryClient()
 		p.mustLock("1", "x")
 		_, err := p.semaphores.Resize(t.Context(), &coordv1.ResizeRequest{Lease: p.lease, RequestId: "1", Name: "s", Limit: 3})

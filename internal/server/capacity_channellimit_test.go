@@ -43,7 +43,6 @@ func TestSendersBlockBeforeTheClusterIsFull(t *testing.T) {
 	}
 	runEach(t, cases, func(t *testing.T, e elements) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		limit := n.channelLimitWith(memoryOf(512))
 		c, jobs := n.newStreamClient(1), channel.Named("jobs")
 		batch := &coordv1.SendAll{Name: jobs.Name, Capacity: core.MaxCapacity, Delay: durationpb.New(e.delay)}
@@ -65,12 +64,11 @@ func TestSendersBlockBeforeTheClusterIsFull(t *testing.T) {
 
 func TestChannelLimitFollowsTheNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startLeader(t)
-		n.useVersion(core.VersionOfBacklogs - 1)
+		n := startLeaderAt(t, core.OldestServed)
 		if got := n.channelLimitWith(memoryOf(1024)); got != 0 {
 			t.Errorf("the limit is %d MiB before the upgrade", got)
 		}
-		n.useLatestVersion()
+		n.finishUpgrade()
 		n.guard.TrackDatabase(func() capacity.Usage {
 			return capacity.Usage{Limit: capacity.NewLimit(capacity.EtcdDatabase, 1, 1), Used: 1}
 		})

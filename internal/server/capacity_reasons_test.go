@@ -22,8 +22,7 @@ type failingQueue struct {
 	stream *streamClient
 }
 
-func startFailingQueue(n *node, version uint64, jobs int) *failingQueue {
-	n.useVersion(version)
+func startFailingQueue(n *node, jobs int) *failingQueue {
 	q := &failingQueue{&pipeline{t: n.t, worker: n.newUnaryClient(), sender: n.newUnaryClient()}, n.newStreamClient(1)}
 	_, err := q.sender.channels.SetRetryPolicy(n.t.Context(), &coordv1.SetRetryPolicyRequest{
 		Lease: q.sender.lease, RequestId: q.id(), Name: "jobs", Capacity: new(int64(1000)), Policy: &coordv1.RetryPolicy{MaxAttempts: 1, DeadLetter: "dead"},
@@ -63,8 +62,8 @@ func TestReasonsUseOnlySpareRoom(t *testing.T) {
 		"version 11": {(*failingQueue).failOnStream, 11, "(omitted)"},
 	}, func(t *testing.T, s setting) {
 		const jobs, limit = 300, 200 << 10
-		n := startLeader(t)
-		q := startFailingQueue(n, s.version, jobs)
+		n := startLeaderAt(t, s.version)
+		q := startFailingQueue(n, jobs)
 		n.setCapacity(capacity.Memory, limit, limit)
 		for i := range jobs {
 			if !s.fail(q, longReason(i)) {
@@ -89,7 +88,7 @@ func TestReasonsKeepToTheQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs, limit = 30, 20_000
 		n := startLeader(t)
-		q := startFailingQueue(n, machine.Version, jobs)
+		q := startFailingQueue(n, jobs)
 		synctest.Wait() // no time passes from here on, so the leader does not reset the quota
 		client, set := n.replica.Ledger().Clients()[0], &machine.SetQuota{}
 		set.Client, set.Quota.Limits[quota.ChannelBytes] = client, limit
@@ -107,8 +106,8 @@ func TestReasonsKeepToTheQuota(t *testing.T) {
 // At version 11, the text of the reason says that the attempt does not count.
 func TestOmittedReasonStillReportsAFullCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startLeader(t)
-		q := startFailingQueue(n, 11, 1)
+		n := startLeaderAt(t, 11)
+		q := startFailingQueue(n, 1)
 		n.setCapacity(capacity.Memory, 1, 200<<10)
 		if q.failUnary(strings.Repeat("x", 900) + core.EtcdIsFull) {
 			t.Error("the job is a dead letter")
@@ -119,7 +118,6 @@ func TestOmittedReasonStillReportsAFullCluster(t *testing.T) {
 func TestFullClusterRejectsALongerProclamation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		c, value := n.newUnaryClient(), strings.Repeat("x", 1000)
 		_, err := c.elections.Campaign(t.Context(), &coordv1.CampaignRequest{Lease: c.lease, RequestId: "lead", Name: "e", Value: value})
 		testenv.Must(t, err)

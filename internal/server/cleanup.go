@@ -39,21 +39,10 @@ func (s *usageService) DeleteObjects(ctx context.Context, req *coordv1.DeleteObj
 	if !kind.Stored() {
 		return nil, apierror.Invalid(action, fmt.Sprintf("kind is %v", req.GetKind()), "choose semaphores, wait groups, onces, maps, channels or limiters")
 	}
-	if s.cfg.Replica.State().Version >= core.VersionOfExactCleanup {
-		if req.GetPageToken() == "" {
-			return s.previewDeletion(ctx, kind, prefix, req.FromName)
-		}
-		return s.continueDeletion(ctx, action, kind, prefix, req.GetPageToken())
+	if req.GetPageToken() == "" {
+		return s.previewDeletion(ctx, kind, prefix, req.FromName)
 	}
-	progress, err := s.cleanUp(ctx, cleanup{
-		action: action, token: req.GetPageToken(),
-		plan: func(v machine.View) machine.Plan { return v.PlanDelete(kind, prefix) },
-		fits: func(c machine.Command) bool {
-			step, ok := c.(*machine.DeleteObjects)
-			return ok && step.From.Kind == kind && step.Prefix == prefix && len(step.From.Name) <= core.MaxName
-		},
-	})
-	return &coordv1.DeleteObjectsResponse{Progress: progress}, err
+	return s.continueDeletion(ctx, action, kind, prefix, req.GetPageToken())
 }
 
 // RevokeSessions implements coordv1.UsageServiceServer.
@@ -88,8 +77,7 @@ func (s *usageService) PurgeChannel(ctx context.Context, req *coordv1.PurgeChann
 		plan: func(v machine.View) machine.Plan { return v.PlanPurge(req.GetName(), req.GetOnlyDelayed()) },
 		fits: func(c machine.Command) bool {
 			step, ok := c.(*machine.Purge)
-			return ok && step.Name == req.GetName() && step.OnlyDelayed == req.GetOnlyDelayed() &&
-				(step.Keep == nil || s.cfg.Replica.State().Version >= core.VersionOfExactCleanup)
+			return ok && step.Name == req.GetName() && step.OnlyDelayed == req.GetOnlyDelayed()
 		},
 	})
 	return &coordv1.PurgeChannelResponse{Progress: progress}, err
@@ -97,9 +85,6 @@ func (s *usageService) PurgeChannel(ctx context.Context, req *coordv1.PurgeChann
 
 // cleanUp returns a preview of the cleanup if the request has no page token. Otherwise, it executes the next steps.
 func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.CleanupProgress, error) {
-	if err := protocol.CheckVersion(c.action, core.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
-		return nil, err
-	}
 	if c.token == "" {
 		admission.SetDetail(ctx, c.detail+"preview")
 		var plan machine.Plan

@@ -14,7 +14,6 @@ func runAndClose(calls ...string) func(*testing.T) *node {
 	return func(t *testing.T) *node {
 		t.Helper()
 		n := startLeader(t)
-		n.useLatestVersion()
 		s := newScript(t, n.conn)
 		for _, call := range calls {
 			s.do(call)
@@ -55,7 +54,6 @@ func TestQuietClusterKeepsItsTime(t *testing.T) {
 		},
 		"Redis key": func(t *testing.T) *node {
 			n := startLeader(t)
-			n.useLatestVersion()
 			connectRedis(t, n.server).want(true, takeOp("k", "v", takes))
 			return n
 		},

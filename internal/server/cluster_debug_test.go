@@ -115,7 +115,6 @@ func TestCollectDebugOfVersion6(t *testing.T) {
 				return add("log.txt", []byte(r.Text("about acme-tenant and acme-api")))
 			}
 		})
-		n.useLatestVersion()
 		s := newScript(t, n.conn)
 		s.do(`Acquire name:"gpus" limit:1 group:"acme-tenant"`)
 		s.do(`TakeTokens name:"acme-api" bucket{burst:1}`)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/membership"
@@ -43,7 +44,7 @@ func TestStatus(t *testing.T) {
 			AccessControl: "no credentials file",
 			OpenCalls:     new(int64(2)),
 			ClusterId:     "c1", NodeId: "n1", NodeName: "one", ProcessId: "p1", Version: "test", Engine: "fake",
-			Term: 1, LeaderId: "n1", LeaderAddress: "addr-n1", Leading: true, Ready: true, LatestMachineVersion: machine.Version, MachineVersion: 1,
+			Term: 1, LeaderId: "n1", LeaderAddress: "addr-n1", Leading: true, Ready: true, LatestMachineVersion: machine.Version, MachineVersion: machine.Version,
 			AppliedIndex: n.replica.Index(), Clock: got.GetClock(), StateHash: n.replica.Hash().Hash,
 			Members: []*coordv1.Member{{Id: "n1", Name: "one", PeerAddress: "peer1", ClientAddress: "addr-n1", Voter: true, Leader: true}},
 			Log:     &coordv1.Log{FirstIndex: 1, LastIndex: n.replica.Index()},
@@ -170,7 +171,7 @@ func TestTransferToMemberThatIsDown(t *testing.T) {
 func TestUpgradeWaitsForAllMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newManagedCluster(t, func(r *replica.Replica) raftstore.Machine { return r })
-		c.setVersions(1)
+		c.setVersions(core.OldestServed)
 		c.start()
 		leader := c.leader()
 		wantVersion := func(want uint64, situation string) {
@@ -182,10 +183,10 @@ func TestUpgradeWaitsForAllMembers(t *testing.T) {
 				}
 			}
 		}
-		wantVersion(1, "all members know only version 1")
+		wantVersion(core.OldestServed, "the members run the previous release")
 		c.setVersions(0)
 		c.removePeer(c.nodes[(leader+1)%3].id + ":7601")
-		wantVersion(1, "one member does not answer")
+		wantVersion(core.OldestServed, "one member does not answer")
 		c.setVersions(0)
 		wantVersion(machine.Version, "all members know the latest version")
 	})
@@ -212,7 +213,7 @@ func TestManualUpgrade(t *testing.T) {
 		}
 		know(old, "n1", "n2", "n3")
 		c.start()
-		c.nodes[c.leader()].replica.AwaitVersion(t.Context(), old)
+		<-c.nodes[c.leader()].replica.Servable()
 		know(machine.Version, "n1", "n2", "n3")
 		for _, id := range []string{"n1", "n2"} {
 			if _, err := c.clusterService(0).TransferLeader(t.Context(), &coordv1.TransferLeaderRequest{NodeId: id}); err != nil {

@@ -68,10 +68,6 @@ type Config struct {
 	// is called. It does not affect a new cluster.
 	ManualUpgrade bool
 
-	// InitialVersion returns the state machine version that all initial members of the cluster support,
-	// or 0 if it is unknown. It may be nil.
-	InitialVersion func() uint64
-
 	// Removed reports whether the node is known not to be a member, although its own configuration
 	// lists it. It does not block, and may be nil.
 	Removed func() bool
@@ -149,9 +145,6 @@ func (c Config) validate() error {
 }
 
 func (c Config) withDefaults() Config {
-	if c.InitialVersion == nil {
-		c.InitialVersion = func() uint64 { return 0 }
-	}
 	if c.MoveAdvice == nil {
 		c.MoveAdvice = func() string { return "" }
 	}

@@ -229,7 +229,6 @@ func (c *forwardedCall) callError(ctx context.Context, err error, reason coordv1
 		return err
 	}
 	c.f.cfg.Logger.DebugContext(ctx, "forward", "leader", c.to.node, "err", err)
-	// Older coordctl releases keep waiting only if the error begins with "forward to leader".
 	return apierror.New(reason, "", fmt.Sprintf("forward to leader %s: %s", c.to.node, status.Convert(err).Message()), "try again", nil)
 }
 

@@ -12,32 +12,25 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 )
 
 // checkLeaderAccess rejects calls that are unsafe to forward. While access control is being rolled out, this node
-// might have a credentials file when the leader does not, or vice versa. Each case has a risk:
-//
-//   - A leader without a file does not hide other teams' names and usage in its responses.
-//   - A follower without a file forwards the name from the client's certificate. Leaders running 0.4.0 or earlier
-//     mistake that name for a principal.
+// might have a credentials file when the leader does not. Such a leader would not hide other teams' names and usage
+// in its responses.
 //
 // The error includes the leader's address, so that the client can call the leader directly. Renewals and releases
 // are always forwarded.
 func (s *Server) checkLeaderAccess(ctx context.Context, to route, method string, rule admission.MethodRule) error {
-	hasRights := s.admission.HasRights()
 	switch {
-	case admission.PrincipalOf(ctx) == "", rule.RenewsOrReleases(): // a leader with a file rejects anonymous callers
+	case !s.admission.HasRights(), admission.PrincipalOf(ctx) == "", rule.RenewsOrReleases():
 		return nil
-	case !hasRights && s.cfg.Replica.State().Version >= core.VersionOfRawCertificates:
-		return nil
-	case hasRights && strings.HasPrefix(method, protocolPrefix+"ClusterService/"): // this service has nothing to hide
+	case strings.HasPrefix(method, protocolPrefix+"ClusterService/"): // this service has nothing to hide
 		return nil
 	}
 	leaderHas, err := s.forward.hasRights(ctx, to)
-	if err != nil || leaderHas == hasRights || hasRights && s.admission.SeesEverything(ctx) {
+	if err != nil || leaderHas || s.admission.SeesEverything(ctx) {
 		return err
 	}
 	return apierror.AccessControlDiffers(path.Base(method), s.leadership.LeaderAddress())
@@ -51,7 +44,7 @@ type nodeConn struct {
 }
 
 // hasRights reports whether a node has a credentials file. It finds out by making one anonymous call per
-// connection, which works with nodes of every release.
+// connection.
 func (f *forwarder) hasRights(ctx context.Context, to route) (bool, error) {
 	f.mu.Lock()
 	conn := f.conns[to]

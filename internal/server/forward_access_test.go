@@ -16,9 +16,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
-	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/keys"
@@ -39,11 +37,6 @@ type mixedCluster struct {
 
 func startMixedCluster(t *testing.T, leader, followers string) *mixedCluster {
 	t.Helper()
-	return startMixedClusterAt(t, machine.Version, leader, followers)
-}
-
-func startMixedClusterAt(t *testing.T, version uint64, leader, followers string) *mixedCluster {
-	t.Helper()
 	c := &mixedCluster{rules: map[string]string{"n1": leader, "n2": followers, "n3": followers}}
 	logger := slog.New(slog.DiscardHandler)
 	log, err := audit.Open(audit.Stderr, &c.audited, false, logger)
@@ -60,9 +53,7 @@ func startMixedClusterAt(t *testing.T, version uint64, leader, followers string)
 		testenv.Must(t, err)
 	})
 	c.electFirst()
-	_, _, err = c.nodes[0].log.Propose(t.Context(), machine.AppendCommand(nil, &machine.Upgrade{Version: version}))
-	testenv.Must(t, err)
-	c.nodes[1].replica.AwaitVersion(t.Context(), version)
+	<-c.nodes[1].replica.Servable()
 	c.follower = metadataConn{c.conns[1], []string{"authorization", "Bearer p"}}
 	return c
 }
@@ -157,18 +148,15 @@ func TestFollowerNoticesLeadersAccessControl(t *testing.T) {
 // The follower has no credentials file. In the leader's file, the principal root has the certificate alice.
 func TestCertificateNameIsNotMistakenForPrincipal(t *testing.T) {
 	type test struct {
-		version      uint64
 		leader, name string
 		want         coordv1.Reason
 	}
-	const old = core.VersionOfRawCertificates - 1
 	runEach(t, map[string]test{
-		"listed":              {machine.Version, shopRights(), "alice", 0},
-		"not listed":          {machine.Version, shopRights(), "root", coordv1.Reason_REASON_UNAUTHENTICATED},
-		"leader might be old": {old, shopRights(), "root", coordv1.Reason_REASON_NO_LEADER},
-		"no files":            {old, "", "root", 0},
+		"listed":     {shopRights(), "alice", 0},
+		"not listed": {shopRights(), "root", coordv1.Reason_REASON_UNAUTHENTICATED},
+		"no files":   {"", "root", 0},
 	}, func(t *testing.T, test test) {
-		c := startMixedClusterAt(t, test.version, test.leader, "")
+		c := startMixedCluster(t, test.leader, "")
 		chain := []*x509.Certificate{{Subject: pkix.Name{CommonName: test.name}}}
 		state := tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}
 		ctx := peer.NewContext(t.Context(), &peer.Peer{AuthInfo: credentials.TLSInfo{State: state}})

@@ -114,9 +114,6 @@ func (s *usageService) RemoveJob(ctx context.Context, req *coordv1.RemoveJobRequ
 		return nil, apierror.Invalid(action, "id is invalid", "use an id from the list of jobs")
 	}
 	admission.SetDetail(ctx, "id="+formatElementID(id))
-	if err := protocol.CheckVersion(action, core.VersionOfJobs, s.cfg.Replica.State().Version); err != nil {
-		return nil, err
-	}
 	result, err := s.proposeIdempotent(ctx, action, &machine.RemoveJob{Name: req.GetName(), ID: id})
 	if err != nil {
 		return nil, err
@@ -168,9 +165,6 @@ func (s *usageService) RedriveDeadLetter(ctx context.Context, req *coordv1.Redri
 		return nil, apierror.Invalid(action, "id is invalid", "use an id from ListDeadLetters")
 	}
 	admission.SetDetail(ctx, "id="+formatElementID(id))
-	if err := protocol.CheckVersion(action, core.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
-		return nil, err
-	}
 	result, err := s.proposeIdempotent(ctx, action, &machine.RedriveLetter{Name: req.GetName(), ID: id})
 	if err != nil {
 		return nil, err

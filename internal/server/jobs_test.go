@@ -13,7 +13,9 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/testenv"
+	"coordd.dev/raftstore"
 )
 
 func listJobs(t *testing.T, conn grpc.ClientConnInterface, request string) (*coordv1.ListJobsResponse, error) {
@@ -271,8 +273,7 @@ func TestQueueStatusOfReceivers(t *testing.T) {
 // At version 11, new features fail with advice, except over_limit, which falls back to the text of the reason.
 func TestJobsAtVersion11(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startLeader(t)
-		n.useVersion(11)
+		n := startLeaderAt(t, 11)
 		s := newScript(t, n.conn)
 		s.do(`SetRetryPolicy name:"c" capacity:65536 policy{max_attempts:1 dead_letter:"dead"}`)
 		for _, call := range []string{
@@ -284,8 +285,8 @@ func TestJobsAtVersion11(t *testing.T) {
 		}
 		s.do(`Acquire name:"permits" limit:65537`)
 		o := n.newStreamClient(1).wantOp(`wait{arms{kind:KIND_CHAN name:"x" limit:65537 side:SIDE_SEND}}`, coordv1.Code_CODE_INVALID)
-		if o.GetValue() != core.MaxPermits {
-			t.Errorf("the outcome %v does not tell clients that a node is too old", o)
+		if !strings.HasSuffix(string(o.GetData()), "coordctl upgrade finish") {
+			t.Errorf("the outcome %v does not say what to do", o)
 		}
 
 		s.do(`Send name:"c" element:"v"`)
@@ -318,8 +319,12 @@ func TestOnlyOverLimitSparesAnAttempt(t *testing.T) {
 // A leader of the previous release would deliver any job, so a follower must not forward the call.
 func TestFollowerRejectsFreshOnlyAtVersion11(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startMixedClusterAt(t, 11, "", "")
-		_, err := coordv1.NewChannelServiceClient(c.follower).Receive(t.Context(), &coordv1.ReceiveRequest{Name: "c", FreshOnly: true})
+		c := newManagedCluster(t, func(r *replica.Replica) raftstore.Machine { return r })
+		c.setVersions(11)
+		c.start()
+		follower := c.conns[(c.leader()+1)%3]
+		time.Sleep(time.Second)
+		_, err := coordv1.NewChannelServiceClient(follower).Receive(t.Context(), &coordv1.ReceiveRequest{Name: "c", FreshOnly: true})
 		wantReason(t, err, coordv1.Reason_REASON_UNFIT) // the leader would report the missing lease
 	})
 }

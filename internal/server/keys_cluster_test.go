@@ -68,9 +68,7 @@ func startRedisClusterOn(t *testing.T, network *hrafttest.Network, configure fun
 	c := &redisCluster{raftCluster: &raftCluster{t: t, network: network, configure: configure}}
 	c.machine = func(r *replica.Replica) raftstore.Machine { return hookedMachine{r, c} }
 	c.start()
-	if _, _, err := c.nodes[c.leader()].log.Propose(t.Context(), machine.AppendCommand(nil, &machine.Upgrade{Version: machine.Version})); err != nil {
-		t.Fatal(err)
-	}
+	<-c.nodes[c.leader()].replica.Servable()
 	return c
 }
 

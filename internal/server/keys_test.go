@@ -11,7 +11,6 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server"
@@ -70,7 +69,6 @@ func (c redisClient) wantError(want error, op keyop.Op) {
 
 func startRedisLeader(t *testing.T, options keys.Options) *node {
 	n := startLeaderWith(t, func(c *server.Config, _ *raftstore.Config) { c.Keys = options })
-	n.useLatestVersion()
 	return n
 }
 
@@ -132,20 +130,6 @@ func TestRedisSessionIsReplacedAfterRevocation(t *testing.T) {
 			redis.want(true, freeOp("k", "v"))
 		})
 	}
-}
-
-func TestKeysWaitForTheirVersion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := startLeader(t)
-		n.useVersion(core.VersionOfKeys - 1)
-		redis, entries := connectRedis(t, n.server), n.engine.numEntries()
-		redis.wantError(keys.ErrUnavailable, takeOp("k", "v", 0))
-		if n.engine.numEntries() != entries {
-			t.Error("the op has made an entry")
-		}
-		n.useLatestVersion()
-		redis.want(true, takeOp("k", "v", 0))
-	})
 }
 
 func TestOnlyNodesMaySendKeyOps(t *testing.T) {

@@ -53,8 +53,7 @@ func (s *Server) endCall(ctx context.Context, action string, lease *coordv1.Leas
 	return s.endCallAs(ctx, action, lease, field, request, false)
 }
 
-// endCallAs is like endCall, but also lets the client report that it never used the hold. If the
-// cluster's state machine version is too old to support this, the "unused" argument is ignored.
+// endCallAs is like endCall, but also lets the client report that it never used the hold.
 func (s *Server) endCallAs(ctx context.Context, action string, lease *coordv1.Lease, field, request string, unused bool) error {
 	c, err := protocol.ParseLease(action, lease)
 	if err != nil {
@@ -63,7 +62,6 @@ func (s *Server) endCallAs(ctx context.Context, action string, lease *coordv1.Le
 	if err := protocol.CheckRequestID(action, field, request); err != nil {
 		return err
 	}
-	c.Request, c.Op.Type = request, machine.OpEnd
-	c.Op.Unused = unused && s.cfg.Replica.State().Version >= core.VersionOfRetries
+	c.Request, c.Op.Type, c.Op.Unused = request, machine.OpEnd, unused
 	return s.change(ctx, action, c)
 }

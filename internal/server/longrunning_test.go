@@ -17,7 +17,6 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/testenv"
 )
 
@@ -276,38 +275,5 @@ func TestTaskFinishesOnceItsRightIsRestored(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		d.setApp(principalJSON("app", allRights()))
 		testenv.Must(d.t, d.root.WaitGroup("batch").WaitContext(t.Context()))
-	})
-}
-
-func TestShardWorkerWaitsForANewCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := &deployment{securedNode: startSecuredWithOldMachine(t, admission.Quota{}, principalJSON("app", allRights()))}
-		d.app, _ = d.dialAs("app", slog.NewTextHandler(&d.appLog, nil))
-		result := make(chan error)
-		go func() {
-			result <- d.app.Shards("set", 1).Run(t.Context(), "", func(context.Context, int, client.Token) error { return nil })
-		}()
-		time.Sleep(10 * time.Second)
-		d.useLatestVersion()
-		testenv.Must(d.t, <-result)
-		if n := strings.Count(d.appLog.String(), "the cluster is new"); n != 1 {
-			t.Errorf("the cause was logged %d times:\n%s", n, &d.appLog)
-		}
-	})
-}
-
-// A resize must not lock out workers that use another limit, as it would under version 1 of the state machine.
-func TestResizeOnANewCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := &deployment{securedNode: startSecuredWithOldMachine(t, admission.Quota{}, principalJSON("app", allRights()))}
-		d.app, _ = d.dialAs("app", slog.DiscardHandler)
-		sem := d.app.Semaphore("s", 2)
-		if err := sem.Resize(t.Context(), 1); !errors.Is(err, client.ErrUnavailable) {
-			t.Errorf("Resize before the first upgrade = %v, want ErrUnavailable", err)
-		}
-		d.useLatestVersion()
-		testenv.Must(d.t, sem.Acquire(t.Context(), 2))
-		testenv.Must(d.t, sem.Resize(t.Context(), 3))
-		testenv.Must(d.t, sem.Acquire(t.Context(), 1))
 	})
 }

@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -133,19 +134,15 @@ func TestStaleReadOfMap(t *testing.T) {
 		}
 		_, err = p.load("k", false)
 		wantReason(t, err, coordv1.Reason_REASON_NO_LEADER)
-		_, err = p.load("", true)
+		_, err = p.load(strings.Repeat("k", 1025), true)
 		wantReason(t, err, coordv1.Reason_REASON_INVALID)
 	})
 }
 
-// A new cluster refuses the empty key, and accepts it once all nodes know it.
 func TestEmptyKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
 		p := n.newUnaryClient()
-		_, err := p.update("early", coordv1.MapVerb_MAP_VERB_STORE, "", "a", "")
-		wantMessage(t, err, coordv1.Reason_REASON_INVALID, "update m: key has 0 bytes; use 1 to 1024 bytes")
-		n.useLatestVersion()
 		p.wantUpdate(mapUpdate{id: "1", verb: coordv1.MapVerb_MAP_VERB_STORE, value: "a"})
 		p.wantLoad("", "a")
 		if r, err := p.load("", true); err != nil || string(r.GetValue()) != "a" {

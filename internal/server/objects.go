@@ -47,10 +47,6 @@ func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest
 		return nil, apierror.Invalid(action, "session_id or seq is 0", "copy both from a holder in the object's description")
 	}
 	admission.SetDetail(ctx, fmt.Sprintf("session=%v seq=%d now=%t", id.Session, id.Seq, req.GetNow()))
-	if version := s.cfg.Replica.State().Version; version < core.VersionOfRevokeHold {
-		return nil, apierror.Unfit(action, fmt.Sprintf("the call needs version %d of the state machine, but the cluster uses version %d", core.VersionOfRevokeHold, version),
-			"upgrade and start all members, or revoke the whole session")
-	}
 	result, err := s.proposeIdempotent(ctx, action, &machine.RevokeHold{Hold: id, On: on, Now: req.GetNow()})
 	if err != nil {
 		return nil, err

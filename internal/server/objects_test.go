@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 )
 
 // A client without a stream loses its session with a hold, and its late Unlock tells it of the loss.
@@ -34,24 +33,6 @@ func TestRevokeHoldWithoutStream(t *testing.T) {
 		wantText(s.t, r, `ends_within{} session_revoked:true other_objects:1`)
 		_, err := coordv1.NewLockServiceClient(s.conn).Unlock(s.t.Context(), parseText(s.t, &coordv1.UnlockRequest{}, fmt.Sprintf(`lease{%v} request_id:"r"`, s.lease)))
 		wantReason(s.t, err, coordv1.Reason_REASON_CALL_OVER)
-	})
-}
-
-func TestRevokeHoldWaitsForItsVersion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := startLeader(t)
-		n.useVersion(core.VersionOfRevokeHold - 1)
-		c := n.newStreamClient(1)
-		c.mustLock("x")
-		objects := coordv1.NewObjectServiceClient(n.conn)
-		req := &coordv1.RevokeHoldRequest{Kind: coordv1.Kind_KIND_LOCK, Name: "x", SessionId: c.id, Seq: 1}
-		_, err := objects.RevokeHold(t.Context(), req)
-		wantReason(t, err, coordv1.Reason_REASON_UNFIT)
-		n.useLatestVersion()
-		if _, err := objects.RevokeHold(t.Context(), req); err != nil {
-			t.Fatal(err)
-		}
-		c.wantOutcome(1, coordv1.Code_CODE_RECALLED)
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/testenv"
@@ -33,7 +32,6 @@ func TestReusedRequestID(t *testing.T) {
 		"cond":       {`Lock request_id:"l" names:"l"`, `AwaitSignal name:%q hold:"l" lock:"l"`},
 	}, func(t *testing.T, c call) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		s := newScript(t, n.conn)
 		if c.setup != "" {
 			s.do(c.setup)
@@ -76,7 +74,6 @@ func TestReusedIDOfCompletedCall(t *testing.T) {
 			`Update op{name:"m" verb:MAP_VERB_STORE key:"k" value:"2"}`},
 	}, func(t *testing.T, c calls) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		s := newScript(t, n.conn)
 		s.do(c.first + ` request_id:"1"`)
 		s.refused(c.other+` request_id:"1"`, "INVALID", reusedID)
@@ -88,7 +85,6 @@ func TestReusedIDOfCompletedCall(t *testing.T) {
 func TestRetryInBusySession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		s := newScript(t, n.conn)
 		const add = `Add request_id:"payment" name:"g" delta:1`
 		s.do(add)
@@ -106,7 +102,6 @@ func TestRetryInBusySession(t *testing.T) {
 func TestRevokedWaiterIsNotGranted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		holder, revoked := newScript(t, n.conn), newScript(t, n.conn)
 		holder.do(`Lock request_id:"1" names:"x"`)
 		revoked.do(`Lock names:"own"`)
@@ -147,16 +142,5 @@ func TestRetryOfUncommittedCallAtCapacity(t *testing.T) {
 		unblock()
 		wantReason(n.t, <-retry, coordv1.Reason_REASON_NO_LEADER)
 		s.refused(send+" try:true", "BUSY", "")
-	})
-}
-
-// At older versions, an outcome can refer to arms that the retry does not have.
-func TestReusedRequestIDBeforeUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := startLeader(t)
-		n.useVersion(core.VersionOfRetryCheck - 1)
-		s := newScript(t, n.conn)
-		s.do(`LockAll request_id:"1" arms{kind:KIND_SEMAPHORE name:"s" limit:1} arms{kind:KIND_LOCK name:"x"}`)
-		s.want(`LockAll request_id:"1" arms{kind:KIND_LOCK name:"x"}`, ``)
 	})
 }

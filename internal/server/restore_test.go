@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,7 +41,6 @@ func TestAwaitRestore(t *testing.T) {
 			service := coordv1.NewSessionServiceClient(conn)
 			_, err := tryStreamClient(t, service, 1, testTTL)
 			wantRestoreWait(t, err, time.Second)
-			// coordctl of earlier releases goes on waiting only if the error contains this phrase.
 			if phrase := ": the cluster waits for a backup"; !strings.Contains(err.Error(), phrase) {
 				t.Errorf("%q does not contain %q", err, phrase)
 			}
@@ -143,29 +141,6 @@ func TestRestoreNewerBackup(t *testing.T) {
 		if state := n.replica.State(); state.Counts != (machine.Counts{}) || state.Index > before+2 { // RestoreBegin and RestoreAbort
 			t.Errorf("the index was %d, and now the state is %+v", before, state)
 		}
-	})
-}
-
-// A restore waits until all members of a new cluster have said which version they know. It is refused
-// if one is too old.
-func TestRestoreWaitsForVersions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newManagedCluster(t, func(r *replica.Replica) raftstore.Machine { return r })
-		c.setVersions(1)
-		c.start()
-		conn := c.conns[c.leader()]
-		file := saveBackup(t, conn)
-		_, err := restoreBackup(t.Context(), conn, file)
-		wantReason(t, err, coordv1.Reason_REASON_UNFIT)
-		var upgrade sync.WaitGroup
-		upgrade.Go(func() {
-			time.Sleep(5 * time.Second)
-			c.setVersions(0)
-		})
-		if _, err := restoreBackup(t.Context(), conn, file); err != nil {
-			t.Error(err)
-		}
-		upgrade.Wait()
 	})
 }
 

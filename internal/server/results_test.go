@@ -7,8 +7,6 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
-	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/capacity"
@@ -30,11 +28,6 @@ func largeElement(i int) string { return fmt.Sprintf("%-60000d", i) }
 func TestResultLimitFollowsCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useVersion(core.VersionOfResultData - 1)
-		if n.limitMemory(100 << 20); n.resultBytes().Limit != quota.ResultBytes.Max() {
-			t.Errorf("proposed %+v, which older nodes cannot read", n.resultBytes())
-		}
-		n.useVersion(machine.Version)
 		for _, step := range []struct{ capacity, want int64 }{{100, 100}, {90, 100}, {60, 60}, {1, 32}, {9000, 2048}} {
 			if n.limitMemory(step.capacity << 20); n.resultBytes().Limit != step.want<<20 {
 				t.Errorf("with a capacity of %d MiB, the limit is %+v, want %d MiB", step.capacity, n.resultBytes(), step.want)
@@ -47,7 +40,6 @@ func TestResultLimitFollowsCapacity(t *testing.T) {
 func TestRetryOfReceive(t *testing.T) {
 	runEach(t, map[string]int64{"small": 32 << 20, "large": 64 << 20}, func(t *testing.T, memory int64) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		n.limitMemory(memory)
 		p := []*unaryClient{n.newUnaryClient(), n.newUnaryClient()}
 		for i := range 120 {
@@ -73,7 +65,6 @@ func TestRetryOfReceive(t *testing.T) {
 func TestCapacityErrorNamesResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		n.guard.SetLimits([]capacity.Limit{{Node: "small", Resource: capacity.Memory, Budget: 4 << 20, Bytes: 1 << 20}})
 		p := n.newUnaryClient()
 		var err error

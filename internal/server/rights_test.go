@@ -76,15 +76,6 @@ func startSecured(t *testing.T, principals ...string) *securedNode {
 
 func startSecuredWithQuota(t *testing.T, quota admission.Quota, principals ...string) *securedNode {
 	t.Helper()
-	n := startSecuredWithOldMachine(t, quota, principals...)
-	n.useLatestVersion()
-	return n
-}
-
-// startSecuredWithOldMachine starts a leader whose cluster uses version 1 of the machine, which does not know
-// the code FORBIDDEN.
-func startSecuredWithOldMachine(t *testing.T, quota admission.Quota, principals ...string) *securedNode {
-	t.Helper()
 	n := &securedNode{node: &node{t: t}, credentialsPath: filepath.Join(t.TempDir(), "credentials.json"), auditLines: new(testenv.Log), metrics: sdkmetric.NewManualReader()}
 	n.writeCredentials(principals...)
 	logger := slog.New(slog.DiscardHandler)
@@ -203,16 +194,6 @@ func TestRetryAfterRightWasRemoved(t *testing.T) {
 		resend(2, "b")
 		c.wantOutcome(2, coordv1.Code_CODE_OVER) // a refusal is not stored
 		c.wantOutcome(c.send(endOp(1)), coordv1.Code_CODE_DONE)
-	})
-}
-
-// While the cluster does not know the code FORBIDDEN, a refused op is INVALID.
-func TestOpsWithoutRightsInOldCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := startSecuredWithOldMachine(t, admission.Quota{}, principalJSON("p", ruleJSON("lock", "a", "acquire", "")))
-		c := n.newStreamClientAs("p", 1)
-		c.wantOutcome(c.send(lockOp("b")), coordv1.Code_CODE_INVALID)
-		c.mustLock("a")
 	})
 }
 

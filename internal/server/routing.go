@@ -16,7 +16,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
@@ -39,22 +38,21 @@ func (s *Server) route(ctx context.Context, action string) (leader string, err e
 	var limit <-chan time.Time // created on demand, because most calls never wait
 	for {
 		l, changed := s.cfg.Log.Leadership()
-		founded := s.cfg.Replica.Founded()
+		servable := s.cfg.Replica.Servable()
 		switch {
-		case l.Leading && s.cfg.Replica.ClusterID() != "":
-			s.awaitFirstUpgrade(ctx)
+		case l.Leading && s.cfg.Replica.State().CanServe():
 			return "", nil
 		case l.LeaderID != "" && l.LeaderID != s.cfg.NodeID && l.LeaderID != admission.ForwarderOf(ctx):
 			return l.LeaderID, nil
 		case !l.Leading:
-			founded = nil // only the leader waits for the bootstrap; a closed channel would cause a busy loop
+			servable = nil // only the leader waits for this; a closed channel would cause a busy loop
 		}
 		if limit == nil {
 			limit = time.After(leaderWait)
 		}
 		select {
 		case <-changed:
-		case <-founded:
+		case <-servable:
 		case <-limit:
 			return "", apierror.NoLeader(action, "")
 		case <-s.stopping:
@@ -160,6 +158,9 @@ func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServer
 	if err != nil {
 		return nil, err
 	}
+	if err := protocol.RestrictRequest(path.Base(info.FullMethod), req, s.cfg.Replica.State().Version); err != nil {
+		return nil, err
+	}
 	if leader == "" {
 		return s.admission.Serve(ctx, req, info.FullMethod, rule, handler)
 	}
@@ -168,11 +169,6 @@ func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServer
 	}
 	if err := s.checkLeaderAccess(ctx, route{leader, useOf(req)}, info.FullMethod, rule); err != nil {
 		return nil, err
-	}
-	if r, ok := req.(*coordv1.ReceiveRequest); ok && r.GetFreshOnly() { // a leader of the previous release would ignore the field
-		if err := protocol.CheckVersion(protocol.CallName("receive from", r.GetName()), core.VersionOfJobs, s.cfg.Replica.State().Version); err != nil {
-			return nil, err
-		}
 	}
 	return s.forward.unary(ctx, leader, info.FullMethod, req)
 }

@@ -170,7 +170,9 @@ func (s *Server) bootstrapCluster() {
 	if s.cfg.Replica.ClusterID() != "" || !s.bootstrapping.CompareAndSwap(false, true) {
 		return
 	}
-	s.proposedBootstrap.Store(true)
+	if s.cfg.Ask == nil { // fixed members run the same release; otherwise, package membership chooses the version
+		s.cfg.Log.Submit(machine.AppendCommand(nil, &machine.Upgrade{Version: machine.Version}), 0, raftstore.Urgent, func(uint64, any, error) {})
+	}
 	floor := core.Token(time.Now().UnixMilli()) << replica.TokensPerMilli
 	data := machine.AppendCommand(nil, &machine.Bootstrap{Cluster: s.cfg.ClusterID, Floor: floor})
 	s.cfg.Log.Submit(data, 0, raftstore.Urgent, func(_ uint64, result any, err error) {

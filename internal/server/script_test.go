@@ -32,11 +32,10 @@ func newScript(t *testing.T, conn grpc.ClientConnInterface) *script {
 	return &script{t: t, conn: conn, lease: newUnaryClient(t, conn).lease}
 }
 
-// runScript runs a test in a bubble, with a leader that uses the latest state machine version.
+// runScript runs a test in a bubble, with a leader and a session.
 func runScript(t *testing.T, test func(*node, *script)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		test(n, newScript(t, n.conn))
 	})
 }

@@ -80,7 +80,6 @@ func TestRetryOfRelease(t *testing.T) {
 func TestSemaphoreLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)
-		n.useLatestVersion()
 		a, b := n.newUnaryClient(), n.newUnaryClient()
 		wantLimit := func(err error, reason coordv1.Reason, want string) {
 			t.Helper()
@@ -139,20 +138,6 @@ func TestGroupsTakeTurns(t *testing.T) {
 		}
 		if order != "abcaa" {
 			s.t.Errorf("the groups wait in the order %s, want abcaa", order)
-		}
-	})
-}
-
-func TestResizeNeedsAReleasedVersion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := startLeader(t)
-		p := n.newUnaryClient()
-		req := &coordv1.ResizeRequest{Lease: p.lease, RequestId: "1", Name: "s", Limit: 3}
-		_, err := p.semaphores.Resize(t.Context(), req)
-		wantReason(t, err, coordv1.Reason_REASON_UNFIT)
-		n.useVersion(3) // as during an upgrade from 0.1.0
-		if _, err := p.semaphores.Resize(t.Context(), req); err != nil {
-			t.Error(err)
 		}
 	})
 }

@@ -22,6 +22,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
@@ -74,32 +75,29 @@ const (
 // A Server serves the coordd API, health checks and reflection on one node. While the node is the leader,
 // the Server also advances the cluster clock.
 type Server struct {
-	cfg               Config
-	grpc              *grpc.Server
-	services          registry
-	stats             []stats.Handler // used for both gRPC calls and direct calls
-	direct            directCalls
-	health            healthStatus
-	telemetry         *telemetry.Server
-	queues            usage.QueueCache
-	leadership        *replica.Leadership
-	forward           *forwarder
-	renewals          *replica.Renewals
-	admission         *admission.Controller
-	hub               *stream.Hub
-	streams           *stream.Server
-	members           *membership.Reconciler
-	keys              *keys.Service
-	keyChecker        *keys.Checker
-	bootstrapping     atomic.Bool   // a Bootstrap was proposed and has no result yet
-	proposedBootstrap atomic.Bool   // this node has proposed a Bootstrap
-	saves             chan struct{} // semaphore that limits concurrent backups
-	debugs            chan struct{} // semaphore that limits concurrent CollectDebug calls
+	cfg           Config
+	grpc          *grpc.Server
+	services      registry
+	stats         []stats.Handler // used for both gRPC calls and direct calls
+	direct        directCalls
+	health        healthStatus
+	telemetry     *telemetry.Server
+	queues        usage.QueueCache
+	leadership    *replica.Leadership
+	forward       *forwarder
+	renewals      *replica.Renewals
+	admission     *admission.Controller
+	hub           *stream.Hub
+	streams       *stream.Server
+	members       *membership.Reconciler
+	keys          *keys.Service
+	keyChecker    *keys.Checker
+	bootstrapping atomic.Bool   // a Bootstrap was proposed and has no result yet
+	saves         chan struct{} // semaphore that limits concurrent backups
+	debugs        chan struct{} // semaphore that limits concurrent CollectDebug calls
 
 	watchBuffers  *watchbuffer.Pool
 	encodingState sync.Mutex // held while a watch has its own copy of an object's state, which can take megabytes
-
-	upgradeDeadline func() time.Time // deadline for awaitFirstUpgrade, fixed on first use
 
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // the server's goroutines
@@ -132,7 +130,6 @@ func New(cfg Config) (*Server, error) {
 		stopping: make(chan struct{}),
 	}
 	s.draining, s.beginDrain = context.WithCancel(context.Background())
-	s.upgradeDeadline = sync.OnceValue(func() time.Time { return time.Now().Add(s.firstUpgradeWait()) })
 	s.leadership = replica.NewLeadership(cfg.Log, cfg.Replica, cfg.NodeID, cfg.Locate, s.cfg.SetupAllowance)
 	s.watchBuffers = newWatchBuffers(&s.cfg)
 	s.admission = admission.New(admission.Config{
@@ -150,7 +147,6 @@ func New(cfg Config) (*Server, error) {
 	s.members = membership.New(membership.Config{
 		Log: cfg.Log, Replica: cfg.Replica, Leader: s.leadership, NodeID: cfg.NodeID, ClusterID: cfg.ClusterID,
 		Ask: cfg.Ask, Heard: cfg.Heard, SetupAllowance: s.cfg.SetupAllowance, ManualUpgrade: cfg.ManualUpgrade, Logger: s.cfg.Logger,
-		InitialVersion: s.cfg.InitialVersion,
 	})
 	s.forward = newForwarder(s.cfg, s.watchBuffers, s.newWatchQueue)
 	s.telemetry = telemetry.NewServer(s.cfg.TracerProvider, s.cfg.MeterProvider, s.gauges)
@@ -286,6 +282,8 @@ func (s *Server) Ready() error {
 		return errors.New("not caught up with the log")
 	case s.cfg.Replica.ClusterID() == "":
 		return errors.New("the cluster is not bootstrapped yet")
+	case !s.cfg.Replica.State().CanServe():
+		return fmt.Errorf("the cluster has not switched to state machine version %d yet; if this persists, run: coordctl upgrade finish", core.OldestServed)
 	case leadership.LeaderID == s.cfg.NodeID && !leadership.Leading:
 		return errors.New("becoming leader: the first entry of the term is not applied yet")
 	}

@@ -207,11 +207,11 @@ func TestEndOfSessionEndsItsCalls(t *testing.T) {
 	})
 }
 
-// A session that is revoked, but not at once, learns that from Renew. Until its lease ends, it still
-// gets what it waits for.
+// A session that is revoked, but not at once, learns that from Renew. At version 11, it still
+// gets what it waits for until its lease ends.
 func TestRevokedSessionIsNotRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startLeader(t)
+		n := startLeaderAt(t, 11)
 		a, b := n.newUnaryClient(), n.newUnaryClient()
 		a.mustLock("1", "x")
 		blocked := n.startBlockedLock(b, "1", "x")

@@ -171,7 +171,7 @@ func TestMetrics(t *testing.T) {
 		for name, want := range map[string]int64{
 			"coord.sessions": 1, "coord.holds": 1, "coord.waiters": 2, "coord.streams": 1,
 			"coord.raft.leading": 1, "coord.raft.leader.changes": 1,
-			"coord.raft.apply.duration": 5, // barrier, Bootstrap, Attach, two frames
+			"coord.raft.apply.duration": 6, // barrier, Upgrade, Bootstrap, Attach, two frames
 		} {
 			if got[name] != want {
 				t.Errorf("%s is %d, want %d", name, got[name], want)

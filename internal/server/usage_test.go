@@ -9,8 +9,6 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
-	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/audit"
 )
@@ -121,14 +119,8 @@ func TestWhoSeesWhichUsage(t *testing.T) {
 
 // The first call of a cleanup changes nothing. Its token serves no request with other rights, and the work is audited.
 func TestCleanupCalls(t *testing.T) {
-	testCleanupCalls(t, core.VersionOfExactCleanup-1)
-	testCleanupCalls(t, machine.Version)
-}
-
-func testCleanupCalls(t *testing.T, version uint64) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startSecuredWithOldMachine(t, admission.Quota{}, withQuota(teamJSON("a"), `"maps":1`), teamJSON("b"))
-		n.useVersion(version)
+		n := startSecured(t, withQuota(teamJSON("a"), `"maps":1`), teamJSON("b"))
 		awaitReload()
 		a := n.newStreamClientAs("a", 1)
 		a.wantMap("a/1", coordv1.Code_CODE_DONE)
@@ -155,15 +147,6 @@ func testCleanupCalls(t *testing.T, version uint64) {
 		if entries := n.auditEntries(); !slices.ContainsFunc(entries, recorded) {
 			t.Errorf("the audit log has only %+v", entries)
 		}
-	})
-}
-
-func TestCleanupNeedsItsVersion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := startLeader(t)
-		n.useVersion(core.VersionOfQuotas - 1)
-		_, err := coordv1.NewUsageServiceClient(n.conn).PurgeChannel(t.Context(), &coordv1.PurgeChannelRequest{Name: "q"})
-		wantReason(t, err, coordv1.Reason_REASON_UNFIT)
 	})
 }
 

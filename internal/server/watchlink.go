@@ -13,7 +13,6 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/server/admission"
-	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/watchbuffer"
 )
@@ -59,16 +58,10 @@ func (c *forwardedCall) watch(ctx context.Context, ss grpc.ServerStream) error {
 	}
 	queue := c.f.newWatchQueue(ss.Context())
 	defer queue.Close()
-	after := req.After
-	switch err := queue.Relay(ctx, ss, c.conn, req); {
-	case err == nil:
-		return nil
-	case req.After != after && apierror.ReasonOf(err) == coordv1.Reason_REASON_LIMIT:
-		// Release 0.3.0 of the TypeScript client does not retry if an established watch fails with LIMIT.
-		return apierror.Overloaded("watch", "the leader has no room to resume the watch")
-	default:
+	if err := queue.Relay(ctx, ss, c.conn, req); err != nil {
 		return c.callError(ctx, err, coordv1.Reason_REASON_NO_LEADER)
 	}
+	return nil
 }
 
 // exposingCredentials gives handlers access to their connection, which gRPC does not expose. It does so by

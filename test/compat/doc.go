@@ -6,7 +6,8 @@
 // `make compat` passes the -full flag, which builds the previous release from the git history. The tests then compare
 // its commands, flags, HTTP routes, messages and public Go packages with the current ones. They also perform a rolling
 // upgrade while clients hold locks, and a rollback. If the current code has a newer state machine version, these two
-// tests also check when the cluster switches to it. In addition, `make compat` injects faults into a mixed cluster.
+// tests also check when the cluster switches to it. A current node must refuse to run beside the release before that one.
+// In addition, `make compat` injects faults into a mixed cluster.
 //
 // The Python and TypeScript samples in the release's manual must run against the current clients and nodes.
 // samples_test.go lists the code blocks. The samples directory supplies the definitions that the samples omit,
@@ -60,7 +61,8 @@
 //
 // When you make a release, add its heading to the changelog. It replaces the previous release in release_test.go, in
 // RELEASE in the Makefile, and in oldRelease in test/drill. List the code samples of its manual in samples_test.go,
-// and remove any exemptions. Update internal/platform/buildinfo/release.txt and the versions in docs/upgrading.md. If its
+// and remove any exemptions. Raise core.OldestServed, previousRelease in internal/node and olderCommit, and delete the code
+// that serves only the replaced release. Update internal/platform/buildinfo/release.txt and the versions in docs/upgrading.md. If its
 // storage format has no recording yet, create one. Finally, record its state machine with
 // internal/core/machine/testdata/releases/record.sh.
 package compat

@@ -39,7 +39,7 @@ type NodeConfig struct {
 	Data string // data directory; "" means a subdirectory of the cluster's directory
 
 	Client, Peer, Admin string // addresses on which the node listens
-	Redis               string // listen address for Redis clients; "" for none, as old releases require
+	Redis               string // listen address for Redis clients; "" for none
 
 	// The advertised addresses, if they differ from the listen addresses.
 	AdvertiseClient, AdvertisePeer string

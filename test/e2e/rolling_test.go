@@ -121,49 +121,31 @@ func checkHandover(ctx context.Context, t *testing.T, c *daemons.Cluster, handed
 	}
 }
 
-const (
-	newVersionInUse = "all members support a newer state machine version" // logged by the leader
-	tooOld          = "start a newer coordd here"                         // logged by a node that ends
-)
+const tooOld = "start a newer coordd here" // logged by a node that ends
 
 // The nodes are upgraded under load, one after the other. The cluster uses the new version of the
 // machine when all nodes have it, and not before. After that an old node ends before it applies an
 // entry that it does not know (rule H2).
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	old := daemons.BuildForTest(t, daemons.CoorddPackage, overlay.Edit{File: "internal/core/machine/version.go", Old: "\tVersion = ", New: "\tVersion = 1 // instead of "})
+	old := daemons.BuildForTest(t, daemons.CoorddPackage, overlay.PreviousVersion())
 	ctx := testContext(t)
 	c := daemons.NewForTest(t, old, 3)
 	testenv.Must(t, c.Start(ctx))
 	load := startCounters(ctx, t, c)
 	load.await("before the upgrade")
-	often := startFrequentUser(ctx, t, c)
+	backlog := client.NewChan[int](dial(ctx, t, c), "backlog", 1<<20) // too large for the previous version
 	handedOver := false
 	for _, n := range c.Nodes() {
-		if hasLogged(t, c, newVersionInUse) {
-			t.Error("the cluster uses the new version before all members know it")
-		}
-		if often.isDelegated(ctx) {
-			t.Error("a lock is delegated, and an old node cannot read that")
+		if err := backlog.SendContext(ctx, 1); !errors.Is(err, client.ErrInvalid) {
+			t.Errorf("a call that an old node cannot apply returned %v, want ErrInvalid", err)
 		}
 		n.Binary = coorddBinary(t)
 		what := restart(ctx, t, c, n, &handedOver)
 		load.await(what + " with the new version")
 	}
 	checkHandover(ctx, t, c, handedOver)
-	testenv.Eventually(t, func() error {
-		if !hasLogged(t, c, newVersionInUse) {
-			return errors.New("the cluster does not use the new version, although all members know it")
-		}
-		return nil
-	})
-	testenv.Eventually(t, func() error {
-		if !often.isDelegated(ctx) {
-			return errors.New("the lock is not delegated after the upgrade")
-		}
-		return nil
-	})
-	often.finish()
+	testenv.Eventually(t, func() error { return backlog.SendContext(ctx, 1) })
 	load.await("after the upgrade")
 	load.finish(ctx)
 
@@ -179,51 +161,6 @@ func TestRollingUpgrade(t *testing.T) {
 	n.Binary = coorddBinary(t)
 	testenv.Must(t, n.Start())
 	testenv.Must(t, n.AwaitReady(ctx))
-}
-
-// A frequentUser locks and unlocks a lock without pause, with a client that has WithDelegation.
-type frequentUser struct {
-	t       *testing.T
-	client  *client.Client
-	stop    context.CancelFunc
-	running sync.WaitGroup
-	passes  int
-}
-
-func startFrequentUser(ctx context.Context, t *testing.T, c *daemons.Cluster) *frequentUser {
-	t.Helper()
-	u := &frequentUser{t: t, client: dial(ctx, t, c, client.WithDelegation())}
-	ctx, u.stop = context.WithCancel(ctx)
-	u.running.Go(func() {
-		for m := u.client.Mutex("often"); ctx.Err() == nil; time.Sleep(time.Millisecond) {
-			m.Lock()
-			u.passes++
-			m.Unlock()
-		}
-	})
-	return u
-}
-
-// isDelegated reports whether the lock was delegated at any of 20 looks.
-func (u *frequentUser) isDelegated(ctx context.Context) bool {
-	u.t.Helper()
-	for range 20 {
-		d, err := u.client.Describe(ctx, client.KindLock, "often")
-		if errors.Is(err, client.ErrNotFound) { // nobody holds the lock
-			continue
-		}
-		testenv.Must(u.t, err)
-		if len(d.Holders) > 0 && d.Holders[0].Delegated {
-			return true
-		}
-	}
-	return false
-}
-
-func (u *frequentUser) finish() {
-	u.stop()
-	u.running.Wait()
-	u.t.Logf("the lock was used %d times", u.passes)
 }
 
 // The present coordd is started on data that a later one has written, as in a downgrade. It

@@ -3,13 +3,11 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -41,14 +39,10 @@ func build(ctx context.Context, dir string, s settings) (binaries, error) {
 		return b, err
 	}
 	edits = append(edits, rig.ClockEdits()...)
-	olderVersion, err := olderVersionEdit(root)
-	if err != nil {
-		return b, err
-	}
 	failpoints := []string{testenv.TagsFlag("failpoints")}
 	all := []program{
 		{&b.coordd, "coordd.dev/cmd/coordd", edits, failpoints},
-		{&b.older, "coordd.dev/cmd/coordd", append(slices.Clip(edits), olderVersion), failpoints},
+		{&b.older, "coordd.dev/cmd/coordd", append(slices.Clip(edits), overlay.PreviousVersion()), failpoints},
 		{&b.coordctl, "coordd.dev/cmd/coordctl", nil, nil},
 		{&b.worker, "coordd.dev/test/jepsen-lite", edits, nil},
 	}
@@ -137,21 +131,4 @@ func (p program) build(ctx context.Context, root, dir string) error {
 	}
 	*p.binary, err = daemons.Build(ctx, p.pkg, to, slices.Concat(p.flags, []string{"-overlay", list, "-ldflags", "-w"})...)
 	return err
-}
-
-// olderVersionEdit returns the edit that lowers the version of the state machine by one.
-func olderVersionEdit(root string) (overlay.Edit, error) {
-	const file = "internal/core/machine/version.go"
-	text, err := os.ReadFile(filepath.Join(root, file))
-	if err != nil {
-		return overlay.Edit{}, fmt.Errorf("read source: %w", err)
-	}
-	const name = "\tVersion = "
-	_, after, ok := strings.Cut(string(text), name)
-	line, _, _ := strings.Cut(after, "\n")
-	var version int
-	if _, err := fmt.Sscan(line, &version); !ok || err != nil || version < 2 {
-		return overlay.Edit{}, errors.Join(fmt.Errorf("%s does not contain the version of the state machine", file), err)
-	}
-	return overlay.Edit{File: file, Old: name + line + "\n", New: fmt.Sprintf("%s%d\n", name, version-1)}, nil
 }

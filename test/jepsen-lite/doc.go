@@ -21,11 +21,8 @@
 // This package defines the faults (faults_*.go), schedules them and drives the run. It uses a
 // standard coordd build with two additions: failpoints and adjustable clocks.
 //
-// Nodes normally start at an older state machine version and are upgraded early in the run. Workloads
-// that require the current version wait for the upgrade.
-//
-// If -faults excludes the upgrade, or if every selected workload requires the current version, the
-// nodes start directly at that version. This rule does not apply to runs that use -release.
+// Nodes start at the previous release's state machine version and are upgraded early in the run. If -faults excludes
+// the upgrade, they start at the current version, except in runs that use -release.
 //
 // With -release, all nodes but one start with the previous release's binary, and every second client uses
 // that release too. The mixed cluster serves every workload that the release supports, whether or not the

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 
 	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/test/daemons"
-	"coordd.dev/test/jepsen-lite/history"
 	"coordd.dev/test/jepsen-lite/load"
 )
 
@@ -134,7 +132,6 @@ func rollingUpgrade(ctx context.Context, h *harness, r *rand.Rand) (string, endF
 	}
 	h.binaries.older = h.binaries.coordd // from now on the cluster uses features that older nodes do not know
 	target, end, err := rollingRestart(ctx, h, r)
-	h.upgraded = cmp.Or(h.upgraded, history.Now())
 	return target + ", to the newest version", end, err
 }
 

@@ -30,7 +30,6 @@ type harness struct {
 	out      io.Writer
 	rand     *rand.Rand
 	began    int64 // when the clients began; before that, when the setup began
-	upgraded int64 // when the last node was upgraded, or 0 if the upgrade is incomplete
 
 	network    *rig.Network
 	cluster    *daemons.Cluster

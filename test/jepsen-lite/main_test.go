@@ -13,7 +13,6 @@ import (
 
 	"coordd.dev/test/jepsen-lite/disk"
 	"coordd.dev/test/jepsen-lite/history"
-	"coordd.dev/test/jepsen-lite/load"
 )
 
 func TestParseFlags(t *testing.T) {
@@ -89,27 +88,6 @@ func TestNoFileToDamage(t *testing.T) {
 		}}})
 		if len(h.failures) != test.failures || len(h.faults) != 1 || h.faults[0].Error == "" {
 			t.Errorf("fault that returns %q: failures %q, faults %+v", test.err, h.failures, h.faults)
-		}
-	}
-}
-
-// A workload that needs the upgrade must make progress if, and only if, it had a client and enough time.
-func TestIdleReason(t *testing.T) {
-	const second = int64(time.Second)
-	for _, test := range []struct {
-		binary        string
-		upgraded, end int64 // the clients begin at 2
-		idle          bool
-	}{
-		{"present", 20, 100, false}, {"present", 1, 5, false}, {"present", 95, 100, true}, {"present", 0, 100, true}, {"release", 20, 100, true},
-	} {
-		c := &clientProcess{config: workerConfig{Workloads: []string{"queue"}}}
-		c.Binary = test.binary
-		h := &harness{began: 2 * second, upgraded: test.upgraded * second, clients: []*clientProcess{c}, binaries: binaries{worker: "present"}}
-		for _, needs := range []bool{false, true} {
-			if got := h.idleReason(load.Workload{Name: "queue", NeedsUpgrade: needs}, test.end*second); (got != "") != (needs && test.idle) {
-				t.Errorf("%+v, NeedsUpgrade %v: the reason is %q", test, needs, got)
-			}
 		}
 	}
 }

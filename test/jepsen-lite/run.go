@@ -239,12 +239,7 @@ func (h *harness) checkHistories(r *report.Run) {
 	}
 	for _, l := range h.selectedWorkloads() {
 		r.About[l.Name] = l.About
-		if reason := h.idleReason(l, r.End); reason != "" {
-			h.logf("the workload %s proves little or nothing, because %s", l.Name, reason)
-			r.About[l.Name] += " Its progress was not checked, because " + reason + "."
-		} else {
-			r.Verdicts = append(r.Verdicts, load.CheckProgress(l, byWorkload[l.Name]))
-		}
+		r.Verdicts = append(r.Verdicts, load.CheckProgress(l, byWorkload[l.Name]))
 		for _, v := range l.Check(byWorkload[l.Name]) {
 			r.Verdicts = append(r.Verdicts, v)
 			for _, name := range v.Unjudged {
@@ -273,26 +268,6 @@ func (h *harness) checkHistories(r *report.Run) {
 	slices.SortStableFunc(r.Verdicts, func(a, b load.Verdict) int {
 		return strings.Compare(a.Object+a.Checker, b.Object+b.Checker)
 	})
-}
-
-// minAfterUpgrade is how long a run must continue after the upgrade. Some workloads start only after
-// the upgrade, and need enough time to make progress even if a fault delays them.
-const minAfterUpgrade = 10 * time.Second
-
-// idleReason returns why a workload need not have made progress by the end of the run, or "" if it must.
-func (h *harness) idleReason(l load.Workload, end int64) string {
-	runsIt := func(c *clientProcess) bool {
-		return c.Binary == h.binaries.worker && slices.Contains(c.config.Workloads, l.Name)
-	}
-	switch {
-	case !l.NeedsUpgrade:
-		return ""
-	case !slices.ContainsFunc(h.clients, runsIt):
-		return "all its clients ran the release; raise -clients"
-	case h.upgraded == 0 || h.upgraded > max(h.began, end-int64(minAfterUpgrade)):
-		return "the rolling upgrade came late or not at all; raise -duration, or check -faults"
-	}
-	return ""
 }
 
 // findPanics returns the panics in the logs of all processes.

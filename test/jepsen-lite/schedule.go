@@ -140,15 +140,12 @@ func newSchedule(h *harness) (*schedule, []report.SkippedFault, error) {
 		}
 	}
 	first := []string{clientPaused}
-	if h.delegation { // before the upgrade, no lock is delegated
-		first = append(first, upgrade)
-	}
 	first = append(first, h.engine.first...)
 	if h.release != "" { // both versions lead for a while before the upgrade
 		first = append(first, "process: leader killed", "process: node changes its release", "process: rolling restart",
 			"process: leader stopped by SIGTERM", "process: all killed", "network: leader alone")
 	}
-	first = append(first, upgrade) // early, because some workloads wait for it
+	first = append(first, upgrade) // early, so that most of the run uses the current version
 	for at, kind := range first {
 		if i := slices.IndexFunc(s.remaining, func(f fault) bool { return f.kind == kind }); i > at {
 			s.remaining[at], s.remaining[i] = s.remaining[i], s.remaining[at]

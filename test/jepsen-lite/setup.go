@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -92,8 +91,8 @@ func (h *harness) startNodes(ctx context.Context) error {
 		}
 		flags = append(flags, "--etcd-endpoints", endpoints)
 	}
-	if h.startsUpgraded() {
-		h.binaries.older, h.upgraded = h.binaries.coordd, history.Now()
+	if upgrades, _ := matches(h.faultPatterns, upgrade); !upgrades && h.release == "" {
+		h.binaries.older = h.binaries.coordd
 	}
 	h.cluster = daemons.NewFromConfigs(h.binaries.older, filepath.Join(h.dir, "log"), hosts, flags...)
 	if h.release != "" {
@@ -128,22 +127,6 @@ func (h *harness) addRedisPorts() {
 	}
 }
 
-// startsUpgraded reports whether the nodes start at the current version instead of being upgraded
-// during the run. Normally, it returns true if the upgrade fault is disabled or no workload supports
-// the older version. With -release, it returns true only if -delegation is set and the upgrade fault
-// is disabled.
-func (h *harness) startsUpgraded() bool {
-	upgrades, _ := matches(h.faultPatterns, upgrade)
-	if h.release != "" {
-		return h.delegation && !upgrades
-	}
-	return !upgrades || !h.hasWorkBeforeUpgrade()
-}
-
-func (h *harness) hasWorkBeforeUpgrade() bool {
-	return slices.ContainsFunc(h.selectedWorkloads(), func(l load.Workload) bool { return !l.NeedsUpgrade })
-}
-
 // skewedClient is the name of a client whose clock may run at any rate. Only fencing protects data from
 // such a client, so it runs only the workloads that update the register.
 const skewedClient = "skewed"
@@ -153,8 +136,6 @@ func (h *harness) startClients() error {
 	for i := range h.numClients {
 		names = append(names, fmt.Sprintf("c%d", i+1))
 	}
-	// A client of the release ignores the workloads that it does not know, and would exit if none were left.
-	mixed := h.release != "" && h.hasWorkBeforeUpgrade()
 	for _, name := range names {
 		var c workerConfig
 		for _, l := range h.selectedWorkloads() {
@@ -169,7 +150,7 @@ func (h *harness) startClients() error {
 		if err != nil {
 			return err
 		}
-		if mixed && len(h.clients)%2 == 1 {
+		if h.release != "" && len(h.clients)%2 == 1 {
 			client.Binary = h.binaries.released
 		}
 		h.clients = append(h.clients, client)

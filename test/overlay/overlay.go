@@ -114,3 +114,8 @@ func Checkout(ctx context.Context, root, commit, dir string) error {
 	}
 	return nil
 }
+
+// PreviousVersion returns the edit that limits coordd to the previous release's state machine version.
+func PreviousVersion() Edit {
+	return Edit{File: "internal/core/machine/version.go", Old: "Version = core.LatestVersion", New: "Version = core.OldestServed"}
+}

@@ -13,7 +13,11 @@ func limitBugs() []bug {
 			dir + "admit.go", "if !exact && !op.Try {", "if !op.Try {",
 		}}},
 		{"delete-empties-channel", "a bulk deletion empties a channel in steps, and can leave it partly emptied", "internal/server TestChannelIsDeletedAtomically", []edit{{
-			"internal/server/cleanup.go", "Version >= core.VersionOfExactCleanup {", "Version >= core.VersionOfExactCleanup && kind != core.Channel {",
+			"internal/server/cleanup.go", "	return s.continueDeletion(", `	if kind == core.Channel {
+		r, err := s.takeSteps(ctx, action, &machine.DeleteObjects{From: core.Object{Kind: kind, Name: prefix}, Prefix: prefix})
+		return &coordv1.DeleteObjectsResponse{Progress: progressOf(machine.Plan{StepResult: r})}, err
+	}
+	return s.continueDeletion(`,
 		}}},
 	}
 }

@@ -13,8 +13,8 @@ func procedureBugs() []bug {
 		{"procedure-two-clusters", "a member without --join serves a second cluster after losing its disk", catcher + "grow", []edit{{
 			"internal/node/secondcluster.go", "claim.Cluster == n.etcdClusterID", "true",
 		}}},
-		{"procedure-version-1", "a new cluster stays at version 1 while a member is down", catcher + "replace", []edit{{
-			"internal/server/membership/upgrade.go", "min(t.cfg.InitialVersion(), machine.Version)", "uint64(0)",
+		{"procedure-old-version", "a new cluster stays at an old version while a member is down", catcher + "replace", []edit{{
+			"internal/server/membership/upgrade.go", "case now == core.FirstVersion, possible", "case possible",
 		}}},
 		{"procedure-leftover", "an old node keeps new clients from using the recovered cluster", catcher + "recover", []edit{{
 			"internal/rpc/pool/owncluster.go", "endpoint.WithoutLeftovers(append(resolved, nodes...))", "append(resolved, nodes...)",

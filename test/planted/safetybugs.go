@@ -7,7 +7,7 @@ func safetyBugs() []bug {
 			"internal/core/machine/semaphores.go", "m.version < core.VersionOfShardGuard", "true",
 		}}},
 		{"safety-delete", "a bulk deletion exceeds its preview", "internal/server TestDeletionStaysWithinItsPreview", []edit{{
-			"internal/server/cleanup.go", "if s.cfg.Replica.State().Version >= core.VersionOfExactCleanup {", "if false {",
+			"internal/server/deletion.go", "; previewed {", `; previewed || o.Fingerprint != "" {`,
 		}}},
 		{"safety-purge", "a purge exceeds its preview", "internal/core/machine TestPurgeLeavesWhatWasHeldAtItsPreview", []edit{{
 			"internal/core/machine/cleanup.go", "c.Last, c.Keep,", "c.Last, nil,",

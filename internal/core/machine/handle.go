@@ -80,7 +80,6 @@ type View interface {
 	Queue(on core.Object) Queue
 	Jobs(on core.Object, from channel.Cursor) iter.Seq[Job]
 	Letters(of core.Object) iter.Seq[channel.Letter]
-	PlanDelete(kind core.Kind, prefix string) (p Plan)
 	Deletable(from core.Object, prefix string) iter.Seq[Deletable]
 	PlanRevoke(c quota.Client, now bool) (p Plan)
 	PlanPurge(name string, onlyDelayed bool) (p Plan)

@@ -97,11 +97,7 @@ func startNode(t *testing.T, o options) *node {
 		serving.Wait()
 		testenv.Must(t, cfg.Log.Close(), engine.Close(), cfg.Audit.Close())
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if latest := cfg.Replica.Progress().Version; cfg.Replica.AwaitVersion(ctx, latest) != latest {
-		t.Fatalf("the cluster does not use version %d:\n%s", latest, &n.log)
-	}
+	<-cfg.Replica.Servable()
 	synctest.Wait()
 	return n
 }

@@ -17,7 +17,7 @@ import (
 // A joining member therefore tells its peers which nodes it expects, and a peer with a different list rejects
 // the request. The list is sent as the password in each peer's URL, because that is the only part of the request that
 // we control. Package net/http sends the password as basic authentication. etcd replaces these URLs with the real ones
-// as it catches up. Releases up to 0.3.0 neither send nor check the list.
+// as it catches up.
 
 // initialURL returns the URL at which this member first contacts m.
 func (c Config) initialURL(m raftstore.Member) string {

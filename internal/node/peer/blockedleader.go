@@ -28,11 +28,10 @@ import (
 // So does a leader that even one node can reach. Leadership cannot move in a cycle, because the new leader is
 // known to accept the old leader's pings.
 //
-// Missing pings alone prove nothing: coordd 0.4.0 and earlier send none, and a proxy may discard empty connections.
+// Missing pings alone prove nothing, because a proxy may discard empty connections.
 //
 // A dial-back request is one byte that follows the NodeInfo on an info connection. Its value is the timeout, in units of
-// dialBackUnit. The voter responds with one byte to report a failure, and otherwise closes the connection. Older
-// releases always close it.
+// dialBackUnit. The voter responds with one byte to report a failure, and otherwise closes the connection.
 
 const (
 	// maxSilence and the dial-back together take about 2.3 s. They must stay below the 3.7 s that coordctl can wait for

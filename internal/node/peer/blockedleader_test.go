@@ -45,7 +45,7 @@ type blockedCase struct {
 	down      string        // nodes that neither make nor accept connections
 	noEgress  string        // nodes that accept connections, but cannot make any
 	noPings   bool          // pings are not sent, or do not arrive
-	old       string        // nodes that do not dial back
+	noDial    string        // nodes that do not dial back
 	setup     time.Duration // the time that each connection takes
 	overload  time.Duration // the time that a takes for a handshake
 	rejects   int32
@@ -95,8 +95,8 @@ func startBlockedCluster(t *testing.T, test blockedCase) *blockedCluster {
 			t.Fatal(err)
 		}
 		known := members
-		if strings.Contains(test.old, self.Address[:1]) {
-			known = nil // the node then closes the connection after a dial-back request, as older releases do
+		if strings.Contains(test.noDial, self.Address[:1]) {
+			known = nil // the node then closes the connection after a dial-back request
 		}
 		if i == 0 {
 			listener = overloadedListener{listener, &c.faulty, test.overload}
@@ -161,7 +161,7 @@ func TestReplaceBlockedLeaders(t *testing.T) {
 		"followers cannot dial":    {nodes: "abc", noEgress: "bc"},
 		"isolated":                 {nodes: "abc", down: "a"},
 		"no pings":                 {nodes: "abc", noPings: true},
-		"older followers":          {nodes: "abc", old: "bc"},
+		"no dial-back":             {nodes: "abc", noDial: "bc"},
 		"slow network":             {nodes: "abc", setup: 1500 * time.Millisecond},
 		"slow DNS":                 {nodes: "abc", setup: 4500 * time.Millisecond},
 		"very slow DNS":            {nodes: "abc", setup: 20 * time.Second},

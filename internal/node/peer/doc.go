@@ -151,8 +151,6 @@
 //     with the first address in sort order then becomes the forming node. It creates a cluster id and
 //     sends the id to every node in a new request. A fresh node adopts the id if the sender is on its
 //     address list.
-//   - Next, the forming node announces the highest state machine version that all N nodes support. Each
-//     node stores it before responding, so any leader can switch to it without reaching all members.
 //   - The forming node waits until all N nodes have responded with the new cluster id. It then decides
 //     the initial configuration, which consists of their node ids and addresses. Only the forming node
 //     bootstraps raft, and the others receive the configuration through replication. With etcd, the

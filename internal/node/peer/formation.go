@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -157,10 +156,7 @@ func (f *formation) ask(ctx context.Context) []reply {
 	for i, address := range f.Join {
 		replies[i].address = address
 		if address == f.Address {
-			self := f.Mux.cfg.SelfInfo()
-			replies[i].info = NodeInfo{
-				NodeID: f.Identity.NodeID(), ProcessID: self.ProcessID, MachineVersion: self.MachineVersion, PeerAddress: f.Address, Join: f.Join,
-			}
+			replies[i].info = NodeInfo{NodeID: f.Identity.NodeID(), ProcessID: f.Mux.cfg.SelfInfo().ProcessID, PeerAddress: f.Address, Join: f.Join}
 			replies[i].info.ClusterID, replies[i].info.Phase = f.Identity.clusterAndPhase()
 			continue
 		}
@@ -171,7 +167,7 @@ func (f *formation) ask(ctx context.Context) []reply {
 }
 
 // step advances the formation based on one round of replies. It returns again = true if this node has created a
-// cluster id or changed the initial version, because the other nodes need another round to store the change.
+// cluster id, because the other nodes need another round to adopt it.
 func (f *formation) step(replies []reply) (again bool, err error) {
 	if f.Identity.Phase() == PhaseFresh {
 		candidates := slices.DeleteFunc(slices.Clone(replies), f.singleCluster)
@@ -191,9 +187,6 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 	}
 	switch {
 	case f.Identity.Phase() == PhaseForming:
-		if changed, err := f.Identity.limitInitialVersion(commonVersion(replies)); changed || err != nil {
-			return changed, err
-		}
 		return false, f.decide(replies)
 	case f.Expect == 0 && slices.Equal(f.Join, []string{f.Address}):
 		f.report("this node has no data, and --join lists no other node: restart it with --join and the peer addresses of its cluster, " +
@@ -211,12 +204,6 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 		return false, nil // the Mux adopted another node's cluster id after the phase check above
 	}
 	return true, err
-}
-
-// commonVersion returns the highest state machine version that every node supports.
-func commonVersion(replies []reply) uint64 {
-	oldest := slices.MinFunc(replies, func(a, b reply) int { return cmp.Compare(a.info.MachineVersion, b.info.MachineVersion) })
-	return max(oldest.info.MachineVersion, 1)
 }
 
 // formed reports whether the responding node belongs to a cluster that has a configuration.

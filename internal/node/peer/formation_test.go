@@ -44,24 +44,30 @@ func TestFormInAnyOrder(t *testing.T) {
 	}
 }
 
-// Any member might become the first leader, so each must have stored the version by the time of the decision.
-func TestAllMembersKnowTheInitialVersion(t *testing.T) {
-	for _, oldest := range threeAddresses() {
-		synctest.Test(t, func(t *testing.T) {
-			w := newTestCluster(t)
-			w.versions = map[string]uint64{"a:1": 11, "b:1": 11, "c:1": 11}
-			w.versions[oldest] = 9
-			b, c := w.start("b:1", threeAddresses(), 3), w.start("c:1", threeAddresses(), 3)
-			a := w.start("a:1", threeAddresses(), 3)
-			<-a.done
-			for _, p := range []*process{a, b, c} {
-				p.stop()
-				if r, err := readRecord(p.id.Dir()); err != nil || r.InitialVersion != 9 {
-					t.Errorf("%s is the oldest node: %s has stored %+v, %v", oldest, p.mux.cfg.Address, r, err)
-				}
+// A node looks for older members in its join list until it knows the members. Then it ignores other nodes.
+func TestFindOlderMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t)
+		w.versions = map[string]uint64{"a:1": 12, "b:1": 11, "c:1": 10}
+		a, b := w.start("a:1", threeAddresses(), 0), w.start("b:1", threeAddresses(), 0)
+		defer a.stop()
+		defer b.stop()
+		want := func(situation, want string) {
+			t.Helper()
+			if got, found := a.mux.FindOlderMember(t.Context(), 11); got != want || found != (want != "") {
+				t.Errorf("%s: got %q, %t; want %q", situation, got, found, want)
 			}
-		})
-	}
+		}
+		want("the old node is down", "")
+		c := w.start("c:1", threeAddresses(), 0)
+		defer c.stop()
+		want("the old node is in the join list", "c:1")
+		members := []raftstore.Member{{ID: a.id.NodeID(), Address: "a:1"}, {ID: b.id.NodeID(), Address: "b:1"}}
+		a.id.publish(record{Members: members, Phase: PhaseFresh})
+		want("the old node is not a member", "")
+		a.id.publish(record{Members: append(members, raftstore.Member{ID: c.id.NodeID(), Address: "c:1"}), Phase: PhaseFresh})
+		want("the old node is a member", "c:1")
+	})
 }
 
 // Invariant 5: when a node decides, every node in the configuration has the cluster id on disk.

@@ -30,11 +30,7 @@ func (m *Mux) dial(ctx context.Context, p purpose, address, target string) (net.
 
 func (m *Mux) newRequest(p purpose, target string) handshakeRequest {
 	id := m.cfg.Identity
-	req := handshakeRequest{Purpose: p, Cluster: id.ClusterID(), Target: target, LastSeen: id.LastSeen(target)}
-	if target == "" && id.Phase() == PhaseForming {
-		req.InitialVersion = id.InitialVersion()
-	}
-	return req
+	return handshakeRequest{Purpose: p, Cluster: id.ClusterID(), Target: target, LastSeen: id.LastSeen(target)}
 }
 
 // connect opens a connection and performs the handshake. The returned connection has no deadline.
@@ -128,12 +124,6 @@ func (m *Mux) checkRequest(req handshakeRequest, cert *peerCert) (responseCode, 
 	}
 	if code == refusedWrongNode && req.Cluster != m.cfg.Identity.ClusterID() {
 		m.recordClaim(Claim{Cluster: req.Cluster, Address: req.Address, Member: req.Target})
-	}
-	if code == accepted && req.InitialVersion != 0 && req.Cluster != "" {
-		if _, err := m.cfg.Identity.limitInitialVersion(req.InitialVersion); err != nil {
-			m.cfg.Logger.Error("cannot store the initial state machine version", "err", err)
-			return refusedInternal, "this node cannot write to its data directory"
-		}
 	}
 	if code != accepted || req.Purpose == purposeInfo {
 		return code, text

@@ -191,23 +191,6 @@ func (id *Identity) InitialMembers() []raftstore.Member {
 	return slices.Clone(id.current().InitialMembers)
 }
 
-// InitialVersion returns the state machine version that all initial members of the cluster support, or 0 if
-// this node does not know it.
-func (id *Identity) InitialVersion() uint64 {
-	return id.current().InitialVersion
-}
-
-// limitInitialVersion sets or lowers InitialVersion, and reports whether it has changed. It never raises the
-// version, because announcements can arrive out of order.
-func (id *Identity) limitInitialVersion(version uint64) (changed bool, err error) {
-	err = id.update(func(r *record) bool {
-		changed = r.InitialVersion == 0 || version < r.InitialVersion
-		r.InitialVersion = version
-		return changed
-	})
-	return changed, err
-}
-
 // knownMembers returns the configuration that SetMembers last stored.
 func (id *Identity) knownMembers() []raftstore.Member {
 	return id.current().Members

@@ -28,9 +28,8 @@ const (
 	// reports the leader's exit at once. probeInterval is also the timeout for connecting.
 	probeInterval = time.Second
 
-	// If probes end early, the backoff between them doubles from minProbeBackoff to maxProbeBackoff. There are two
-	// causes: the port of an exiting process can still accept a few connections, and coordd 0.3.0 and earlier close
-	// each probe's connection immediately.
+	// If probes end early, the backoff between them doubles from minProbeBackoff to maxProbeBackoff. This happens
+	// because the port of an exiting process can still accept a few connections.
 	minProbeBackoff = 2 * time.Millisecond
 	maxProbeBackoff = 250 * time.Millisecond
 

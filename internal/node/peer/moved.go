@@ -116,41 +116,20 @@ func (m *Mux) search(ctx context.Context, members []raftstore.Member, timeout ti
 	}
 }
 
-// findCandidates asks which other processes are running at the listed addresses, the reported ones, and those in the
-// join list. It returns their addresses by the node id that they claim. The requests carry no cluster id, so they do
-// not affect the nodes that receive them.
+// findCandidates returns the addresses of the other processes that claim to be members, by the node id that they claim.
 func (m *Mux) findCandidates(ctx context.Context, members []raftstore.Member, timeout time.Duration) map[string][]string {
-	ctx, cancel := m.withTimeout(ctx, timeout)
-	defer cancel()
-	addresses := slices.Clone(m.cfg.Join)
-	for _, member := range members {
-		addresses = append(addresses, member.Address, m.ReportedAddress(member.ID))
-	}
-	slices.Sort(addresses)
 	self, process := m.cfg.Identity.NodeID(), m.cfg.SelfInfo().ProcessID
 	candidates := make(map[string][]string)
-	var mu sync.Mutex
-	var asking sync.WaitGroup
-	for _, address := range slices.Compact(addresses) {
-		if address == m.cfg.Address || CheckAddress(address) != nil {
-			continue
+	m.survey(ctx, members, timeout, func(address string, info NodeInfo) {
+		member, ok := memberByID(members, info.NodeID)
+		if !ok || info.ClusterID != m.cfg.Identity.ClusterID() || member.ID == self && info.ProcessID == process {
+			return
 		}
-		asking.Go(func() {
-			info, err := m.fetchInfo(ctx, handshakeRequest{Purpose: purposeInfo}, address)
-			member, ok := memberByID(members, info.NodeID)
-			if err != nil || !ok || info.ClusterID != m.cfg.Identity.ClusterID() || member.ID == self && info.ProcessID == process {
-				return
-			}
-			at := address
-			if at != member.Address && member.ID != self {
-				at = info.PeerAddress // the join list may use another name for the node
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			candidates[member.ID] = append(candidates[member.ID], at)
-		})
-	}
-	asking.Wait()
+		if address != member.Address && member.ID != self {
+			address = info.PeerAddress // the join list may use another name for the node
+		}
+		candidates[member.ID] = append(candidates[member.ID], address)
+	})
 	return candidates
 }
 

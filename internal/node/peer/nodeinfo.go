@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
+	"time"
 
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/raftstore"
@@ -30,12 +32,12 @@ type NodeInfo struct {
 	Name          string `json:"name,omitempty"`
 	PeerAddress   string `json:"peer_address"`
 	ClientAddress string `json:"client_address,omitempty"`
-	// Engine is the node's --engine. Releases up to 0.4.0 omit it.
+	// Engine is the node's --engine.
 	Engine string `json:"engine,omitempty"`
 	// LeaderID is the leader as far as the node knows, or empty.
 	LeaderID string `json:"leader_id,omitempty"`
 	// UnreachableTerm is the term whose leader this node currently cannot reach, or 0. It is set only with
-	// an external etcd. Releases up to 0.3.0 omit it.
+	// an external etcd.
 	UnreachableTerm uint64 `json:"unreachable_term,omitempty"`
 	// NotReady is the reason why the node cannot serve clients, or empty if it can.
 	NotReady string `json:"not_ready,omitempty"`
@@ -43,7 +45,7 @@ type NodeInfo struct {
 	Replaces string `json:"replaces,omitempty"`
 	// Applied is the last log index that the node has applied.
 	Applied uint64 `json:"applied,omitempty"`
-	// Clock is the node's wall clock in Unix milliseconds. Releases up to 0.3.0 omit it.
+	// Clock is the node's wall clock in Unix milliseconds.
 	Clock int64 `json:"clock,omitempty"`
 	// MachineVersion is the highest state machine version that the node supports.
 	MachineVersion uint64 `json:"machine_version,omitempty"`
@@ -52,10 +54,10 @@ type NodeInfo struct {
 	// StateHashes are the latest hashes of the node's state. The leader compares them between
 	// members.
 	StateHashes []StateHash `json:"notes,omitempty"`
-	// Limits describe how much state the node can hold. Releases up to 0.3.0 omit them.
+	// Limits describe how much state the node can hold.
 	Limits []capacity.Limit `json:"limits,omitempty"`
-	// Details is an encoded coord.v1.MemberDetails, for display. It is nil in releases up to 0.3.0, and
-	// empty but not nil if there is nothing to report.
+	// Details is an encoded coord.v1.MemberDetails, for display. It is nil if the details are too large,
+	// and empty but not nil if there is nothing to report.
 	Details []byte `json:"details,omitzero"`
 	// Join is the node's --join, sorted. Only nodes with the same list form a cluster.
 	Join []string `json:"join,omitempty"`
@@ -166,6 +168,49 @@ func (m *Mux) askAll(ctx context.Context, members []raftstore.Member, received f
 		})
 	}
 	asking.Wait()
+}
+
+// survey asks who is running at the members' listed addresses, at the reported ones, and at those in the join list.
+// It passes each response to received, one at a time. The requests carry no cluster id, so they do not affect the
+// nodes that receive them.
+func (m *Mux) survey(ctx context.Context, members []raftstore.Member, timeout time.Duration, received func(address string, info NodeInfo)) {
+	ctx, cancel := m.withTimeout(ctx, timeout)
+	defer cancel()
+	addresses := slices.Clone(m.cfg.Join)
+	for _, member := range members {
+		addresses = append(addresses, member.Address, m.ReportedAddress(member.ID))
+	}
+	slices.Sort(addresses)
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, address := range slices.Compact(addresses) {
+		if address == m.cfg.Address || CheckAddress(address) != nil {
+			continue
+		}
+		asking.Go(func() {
+			if info, err := m.fetchInfo(ctx, handshakeRequest{Purpose: purposeInfo}, address); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				received(address, info)
+			}
+		})
+	}
+	asking.Wait()
+}
+
+// FindOlderMember returns the address of a reachable member that does not support the given state machine version. If
+// this node knows no members yet, every node in the join list counts as one. It works before the engine is open.
+func (m *Mux) FindOlderMember(ctx context.Context, version uint64) (address string, found bool) {
+	members := m.cfg.Members()
+	if len(members) == 0 {
+		members = m.cfg.Identity.knownMembers()
+	}
+	m.survey(ctx, members, detectTimeout, func(at string, info NodeInfo) {
+		if _, isMember := memberByID(members, info.NodeID); (isMember || len(members) == 0) && info.MachineVersion < version {
+			address, found = at, true
+		}
+	})
+	return address, found
 }
 
 // ClientAddress returns another member's client address. It queries the member on every call, because only the

@@ -80,15 +80,14 @@ type record struct {
 	// LastSeen maps each other member's id to the highest log index that the member has reported as applied
 	// (invariant 8).
 	LastSeen map[string]uint64 `json:"floors,omitempty"`
-	// LogIndex is an index that the log in an external etcd has reached. Releases up to 0.3.0 ignore it.
+	// LogIndex is an index that the log in an external etcd has reached.
 	LogIndex uint64 `json:"log_index,omitempty"`
-	// Contacts holds the other members' names and client addresses, by node id. Older releases ignore it.
+	// Contacts holds the other members' names and client addresses, by node id.
 	Contacts map[string]Contact `json:"contacts,omitempty"`
-	// InitialVersion is the state machine version that all initial members support, or 0 if it is unknown.
-	// Releases up to 0.4.0 ignore it.
+	// InitialVersion is kept for a rollback to release 0.5.0, which reads it.
 	InitialVersion uint64 `json:"initial_version,omitempty"`
 	// ClaimedBy is the address of the node whose claim revealed that this node had bootstrapped a second
-	// cluster (see claim.go). Releases up to 0.4.0 ignore it.
+	// cluster (see claim.go).
 	ClaimedBy string `json:"claimed_by,omitempty"`
 	// Replaces is the node that this one replaces after a reset, until PhaseMember.
 	Replaces string `json:"replaces,omitempty"`

@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -44,10 +43,6 @@ type handshakeRequest struct {
 	Target   string // id of the intended recipient; empty for any node
 	Address  string // peer address of the dialing node
 	LastSeen uint64 // last seen index of the target; 0 if it is not known
-
-	// InitialVersion is set by a forming node, in requests without a Target. On the wire, it takes the place
-	// of LastSeen, which all releases ignore in such requests.
-	InitialVersion uint64
 
 	// listed is the target's address in the configuration, if the request may go to another address. With TLS,
 	// the target's certificate must be valid for both. It is not sent.
@@ -136,7 +131,7 @@ func (e *RefusedError) Unwrap() error {
 
 func (r handshakeRequest) encode() []byte {
 	b := append([]byte(magic), version, byte(r.Purpose))
-	return binary.BigEndian.AppendUint64(appendStrings(b, r.Cluster, r.Node, r.Target, r.Address), cmp.Or(r.LastSeen, r.InitialVersion))
+	return binary.BigEndian.AppendUint64(appendStrings(b, r.Cluster, r.Node, r.Target, r.Address), r.LastSeen)
 }
 
 func (r handshakeResponse) encode() []byte {
@@ -155,11 +150,7 @@ func readRequest(r io.Reader) (handshakeRequest, error) {
 	if err := readStrings(r, &req.Cluster, &req.Node, &req.Target, &req.Address); err != nil {
 		return req, err
 	}
-	last := &req.LastSeen
-	if req.Purpose == purposeInfo && req.Target == "" {
-		last = &req.InitialVersion
-	}
-	err = binary.Read(r, binary.BigEndian, last)
+	err = binary.Read(r, binary.BigEndian, &req.LastSeen)
 	return req, err
 }
 

@@ -58,7 +58,7 @@ func (c *Controller) LimitGrowth(r *capacity.Reservation, s core.SessionID, requ
 		c.limitReason(r, d, c.cfg.Forecast(s, request, op), op)
 		return
 	}
-	if d.Bytes < largePayload && c.cfg.Capacity.Fits(d) || c.cfg.MachineVersion() < core.VersionOfOpRefuse {
+	if d.Bytes < largePayload && c.cfg.Capacity.Fits(d) {
 		c.cfg.Capacity.Reserve(r, d)
 		return
 	}
@@ -91,7 +91,7 @@ func (c *Controller) limitReason(r *capacity.Reservation, d machine.Demand, f ma
 	switch {
 	case !f.OverQuota && c.cfg.Capacity.HasSpareRoom(d):
 		c.cfg.Capacity.Reserve(r, d)
-	case c.cfg.MachineVersion() >= core.VersionOfJobs:
+	case c.cfg.MachineVersion() >= core.LatestVersion:
 		op.OmitReason = true
 	case core.ReportsFullCluster(op.Value): // the text decides whether the attempt counts
 		op.Value = core.ClusterIsFull + " space"

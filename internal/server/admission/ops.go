@@ -24,7 +24,7 @@ import (
 func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(core.Seq, string)) (allowed []Permission) {
 	for i := range f.Ops {
 		if op := &f.Ops[i]; op.Type == machine.OpKey && (caller == nil || !caller.isNode) {
-			*op = c.refusedOp(op.Seq)
+			*op = machine.Op{Seq: op.Seq, Type: machine.OpRefuse}
 		}
 	}
 	if c.cfg.Rights == nil && c.cfg.Audit == nil {
@@ -41,7 +41,7 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(co
 		if why != "" {
 			c.record(caller, coordv1.SessionService_Attach_FullMethodName, *n, audit.Refused, why, 0)
 			refused(op.Seq, why)
-			*op = c.refusedOp(op.Seq)
+			*op = machine.Op{Seq: op.Seq, Type: machine.OpRefuse}
 			continue
 		}
 		if c.cfg.Audit == nil {
@@ -53,16 +53,6 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(co
 		allowed = append(allowed, permissions...)
 	}
 	return allowed
-}
-
-// refusedOp returns the placeholder that replaces a forbidden op in the log. The placeholder is
-// normally OpRefuse. If some nodes do not support OpRefuse yet, refusedOp returns a deliberately
-// invalid op, which the state machine also rejects.
-func (c *Controller) refusedOp(seq core.Seq) machine.Op {
-	if c.cfg.MachineVersion() < core.VersionOfOpRefuse {
-		return machine.Op{Seq: seq, Type: machine.OpResize}
-	}
-	return machine.Op{Seq: seq, Type: machine.OpRefuse}
 }
 
 // isHidden reports whether an object's name must be hidden from the caller. The name is visible only

@@ -32,14 +32,11 @@ const (
 
 // SessionClient returns the client whose quota the caller's new session counts against (rule Q1).
 func (c *Controller) SessionClient(ctx context.Context) quota.Client {
-	switch caller := CallerOf(ctx); {
-	case c.cfg.MachineVersion() < core.VersionOfQuotas:
-		return quota.Nobody // an older node could not handle a command that names the client
-	case caller != nil && caller.isNode:
+	caller := CallerOf(ctx)
+	if caller != nil && caller.isNode {
 		return quota.Nodes
-	default:
-		return c.clientOf(caller)
 	}
+	return c.clientOf(caller)
 }
 
 // SeesAllClients reports whether the caller may know what other clients use.

@@ -3,7 +3,6 @@ package admission
 import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/platform/telemetry"
-	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/capacity"
 )
 
@@ -19,14 +18,8 @@ func (s *Stream) admitWatch(req *coordv1.WatchRequest) error {
 		s.charge(capacity.Serving, capacity.JSONCost)
 	}
 	err := c.checkRoom(CallerOf(s.ctx), &capacity.Request{Class: capacity.Serving, Resumes: req.After != nil}, "watch", telemetry.LimitStreams)
-	if err == nil {
-		return nil
+	if err != nil {
+		c.cfg.ReclaimWatchBuffers(req.After != nil)
 	}
-	c.cfg.ReclaimWatchBuffers(req.After != nil)
-	if req.After == nil {
-		return err
-	}
-	// Change the code to UNAVAILABLE, because coordctl 0.3.0 and earlier stop resuming a watch if they
-	// receive RESOURCE_EXHAUSTED.
-	return apierror.Unavailable(err)
+	return err
 }

@@ -185,13 +185,10 @@ func Overloaded(action, why string) error {
 }
 
 // Unverifiable rejects a call whose token the node cannot verify yet. The code is UNAVAILABLE, because
-// another node might have the key. The reason is OVERLOADED, which tells clients of every release that
+// another node might have the key. The reason is OVERLOADED, which tells clients that
 // the call had no effect and should be retried.
-func Unverifiable(action, why string) error { return Unavailable(Overloaded(action, why)) }
-
-// Unavailable returns a copy of err whose code is UNAVAILABLE. The reason and the other details are unchanged.
-func Unavailable(err error) error {
-	st := status.Convert(err).Proto()
+func Unverifiable(action, why string) error {
+	st := status.Convert(Overloaded(action, why)).Proto()
 	st.Code = int32(codes.Unavailable)
 	return status.ErrorProto(st)
 }

@@ -53,7 +53,7 @@ func (l *link) context(address string) context.Context {
 // requests are retried until ctx is cancelled.
 func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
 	s := l.service
-	if err := s.checkUsable(ctx, op); err != nil || op.Verb == keyop.Read || l.maySkipCheck(op) {
+	if err := s.checkUsable(ctx); err != nil || op.Verb == keyop.Read || l.maySkipCheck(op) {
 		return Check{}, err
 	}
 	for {

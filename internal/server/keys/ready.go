@@ -6,9 +6,6 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
-	"coordd.dev/internal/core/keyop"
-	"coordd.dev/internal/core/machine"
 )
 
 const (
@@ -23,8 +20,6 @@ func (s *Service) Ready() error {
 		return refuse(ErrUnavailable, "%v", err)
 	case s.unreached.Load():
 		return refuse(ErrUnavailable, "this node cannot reach the leader")
-	case s.cfg.Replica.State().Version < core.VersionOfKeys:
-		return errTooOld(core.VersionOfKeys)
 	}
 	return nil
 }
@@ -59,26 +54,13 @@ func (l *link) probeLeader() {
 	})
 }
 
-// checkUsable returns an error while the cluster cannot execute op. In a new cluster, it waits for the initial
-// version upgrade.
-func (s *Service) checkUsable(ctx context.Context, op *keyop.Op) error {
-	state, needed := s.cfg.Replica.State(), (&machine.Op{Type: machine.OpKey, KeyOp: op}).Version()
-	if state.Version < needed && s.cfg.Replica.AwaitVersion(ctx, needed) < needed {
-		if l, _ := s.cfg.Log.Leadership(); l.LeaderID == "" {
-			return ErrUnavailable
-		}
-		return errTooOld(needed)
-	}
-	if err := state.RestoreWait(); err != nil {
+// checkUsable returns an error while the cluster cannot execute ops.
+func (s *Service) checkUsable(ctx context.Context) error {
+	if err := s.cfg.Replica.State().RestoreWait(); err != nil {
 		return refuse(ErrUnavailable, "%v", err)
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return ErrUnavailable
 	}
 	return nil
-}
-
-func errTooOld(needed uint64) error {
-	return refuse(ErrUnavailable, "this command needs version %d of the state machine, which the cluster does not use yet; "+
-		"upgrade and start all members", needed)
 }

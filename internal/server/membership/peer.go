@@ -16,18 +16,18 @@ type Peer struct {
 	ClusterID string // "" if the node belongs to no cluster yet
 	Address   string // its advertised peer address
 	Client    string // its client address; "" if unknown
-	Engine    string // "" if the node is too old to report it
+	Engine    string
 	// Replaces is the member id that the node had before it discarded its corrupt data, or "".
 	Replaces string
 	// Member reports whether the node has ever been part of the cluster's configuration.
 	Member bool
-	// NotReady says why clients cannot use the node. It is "" if they can, or if the node is too old to report it.
+	// NotReady says why clients cannot use the node. It is "" if they can.
 	NotReady string
 	// ManualUpgrade keeps the cluster at its current state machine version, regardless of which node is the leader.
 	ManualUpgrade bool
 	// BootstrapsAlone reports whether the node would form a single-node cluster after losing its data directory.
 	BootstrapsAlone bool
-	// Details is for display. It is nil if the node is too old to report it.
+	// Details is for display. It may be nil.
 	Details *coordv1.MemberDetails
 	replica.Progress
 }

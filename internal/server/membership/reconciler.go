@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/internal/platform/sleep"
@@ -48,8 +47,7 @@ type Config struct {
 
 	SetupAllowance func() time.Duration // the time to add to the timeout of Ask
 
-	ManualUpgrade  bool          // only an operator may switch to a new state machine version
-	InitialVersion func() uint64 // the version that all initial members support, or 0 if it is unknown
+	ManualUpgrade bool // only an operator may switch to a new state machine version
 }
 
 // A Reconciler maintains the cluster's membership while this node is the leader.
@@ -94,7 +92,6 @@ type leaderTerm struct {
 func (r *Reconciler) Run(ctx context.Context) {
 	t := &leaderTerm{Reconciler: r, compared: time.Now(), index: r.cfg.Replica.Index()}
 	defer r.unreachable.Store(0)
-	t.useInitialVersion(ctx)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -220,7 +217,7 @@ func (t *leaderTerm) replace(ctx context.Context, m raftstore.Member, members []
 // compareStates makes all members hash their state at the same log index, and commits the hashes,
 // so that a node whose state has diverged can stop (rule H3).
 func (t *leaderTerm) compareStates(ctx context.Context, members []raftstore.Member) {
-	if now := t.cfg.Replica.State(); now.Version < core.VersionOfCheckpoints || now.Index == t.index || len(members) < 2 {
+	if now := t.cfg.Replica.State(); !now.CanServe() || now.Index == t.index || len(members) < 2 {
 		return
 	}
 	index, err := t.propose(ctx, &machine.Checkpoint{})
@@ -270,11 +267,11 @@ func (t *leaderTerm) propose(ctx context.Context, c machine.Command) (index uint
 // proposeWallTime commits the current wall-clock time if the state has changed since the last
 // WallTime command.
 func (t *leaderTerm) proposeWallTime(ctx context.Context) {
-	version, revision := t.cfg.Replica.State().Version, t.cfg.Replica.Journal.LastRevision()
-	if version < core.VersionOfWallTime || version == t.version && revision == t.revision {
+	state, revision := t.cfg.Replica.State(), t.cfg.Replica.Journal.LastRevision()
+	if !state.CanServe() || state.Version == t.version && revision == t.revision {
 		return
 	}
 	if _, err := t.propose(ctx, &machine.WallTime{Now: time.Now().UnixMilli()}); err == nil { // on failure, the next check retries
-		t.version, t.revision = version, revision
+		t.version, t.revision = state.Version, revision
 	}
 }

@@ -39,36 +39,38 @@ func (r *Reconciler) versionsOf(members []raftstore.Member, replies map[string]r
 	return v
 }
 
-// useInitialVersion upgrades a new cluster to the version that its members reported when they formed the cluster, even
-// if some of those members have since failed. An established cluster is never mistaken for a new one, because a leader
-// has applied the whole log, including any earlier upgrade.
-func (t *leaderTerm) useInitialVersion(ctx context.Context) {
-	now, initial := t.cfg.Replica.State().Version, min(t.cfg.InitialVersion(), machine.Version)
-	if now == core.FirstVersion && initial > now {
-		_, _ = t.propose(ctx, &machine.Upgrade{Version: initial}) // after an error, the next leader retries
-	}
-}
-
 // upgrade switches the cluster to the newest state machine version that all members support (rule H2), unless a
 // member is configured for manual upgrades. It reports whether an automatic upgrade is still pending.
+//
+// No call is served below core.OldestServed, so two switches wait neither for an operator nor for members that are down.
+// A new cluster switches to the newest version that its responding members support. Data from before the previous
+// release switches to core.OldestServed, once a majority is known to support it.
 func (t *leaderTerm) upgrade(ctx context.Context, members []raftstore.Member, replies map[string]reply) (expected bool) {
 	now, v := t.cfg.Replica.State().Version, t.versionsOf(members, replies)
 	possible := v.silent == "" && v.common > now
+	reachable, voters := t.countVoters(replies, members, "")
 	switch {
-	case v.manual && now > 1: // a new cluster starts at version 1 and has no earlier release to roll back to
+	case v.common < core.OldestServed: // this node exits when it finds such a member
+	case now == core.FirstVersion, possible && !v.manual:
+		t.switchTo(ctx, v.common)
+	case now < core.OldestServed && 2*reachable > voters:
+		t.switchTo(ctx, core.OldestServed)
+	case v.manual && now >= core.OldestServed:
 		if possible && !t.announced {
 			t.cfg.Logger.Info("all members support a newer state machine version, but --manual-upgrade is set; "+
 				"to switch, run: coordctl upgrade finish", "version", v.common, "in_use", now)
 		}
 		t.announced = possible
 		return false
-	case possible:
-		t.cfg.Logger.Info("all members support a newer state machine version; switching to it", "version", v.common)
-		if _, err := t.propose(ctx, &machine.Upgrade{Version: v.common}); err != nil {
-			t.cfg.Logger.Warn("upgrade", "err", err)
-		}
 	}
 	return t.cfg.Replica.State().Version < machine.Version
+}
+
+func (t *leaderTerm) switchTo(ctx context.Context, version uint64) {
+	t.cfg.Logger.Info("switching to a newer state machine version", "version", version)
+	if _, err := t.propose(ctx, &machine.Upgrade{Version: version}); err != nil {
+		t.cfg.Logger.Warn("upgrade", "err", err)
+	}
 }
 
 // NextVersion queries the members and returns the state machine version that the cluster can switch to. It

@@ -176,7 +176,7 @@ func TestIssuerChangesWhileTheNodeIsDown(t *testing.T) {
 		f.want(old, accepted)
 		f.want(f.token(), accepted)
 
-		// Release 0.4.0 decodes the stored keys into this type.
+		// Release 0.5.0 decodes the stored keys into this type.
 		var stored struct {
 			Issuer  string            `json:"issuer"`
 			Fetched time.Time         `json:"fetched"`
@@ -186,7 +186,7 @@ func TestIssuerChangesWhileTheNodeIsDown(t *testing.T) {
 		data, err := os.ReadFile(files[0])
 		testenv.Must(t, err)
 		if err := json.Unmarshal(data, &stored); err != nil || stored.Issuer != f.URL || stored.Fetched.IsZero() || len(stored.Keys) != 1 {
-			t.Errorf("release 0.4.0 reads %s as %v, %v", data, stored, err)
+			t.Errorf("release 0.5.0 reads %s as %v, %v", data, stored, err)
 		}
 	})
 }

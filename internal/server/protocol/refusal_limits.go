@@ -35,7 +35,7 @@ func LimitText(value int64) (name, cause, hint string) {
 		name, cause, hint = "session", "the session has reached its limit of %d wait groups with unfinished tasks", "finish some tasks, then retry"
 	case lock.MaxSlotRanges:
 		name, cause, hint = apierror.LimitWaits, "the client has reached its limit of %d slot ranges", "release permits by count instead"
-	default: // a retried call; before version 9, the state machine did not store which limit applied
+	default: // a result that was stored before version 9 does not say which limit applied
 		name, cause, hint = "cluster", "the cluster has reached a limit of %d", "see coordctl usage, then retry"
 	}
 	return name, fmt.Sprintf(cause, value), hint

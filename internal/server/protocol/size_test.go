@@ -75,19 +75,3 @@ func TestLimitOnCallsThatCannotBeSplit(t *testing.T) {
 		t.Error("an Attach that exceeds etcd's limit was accepted")
 	}
 }
-
-func TestVersion10StaysOutOfOlderLogs(t *testing.T) {
-	f, err := new(FrameParser).Parse(1, 1, &coordv1.Ops{Ops: []*coordv1.Op{
-		{Op: &coordv1.Op_SendAll{SendAll: &coordv1.SendAll{}}},
-		{Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{Arms: []*coordv1.Arm{{}, {Notify: true}}, IdleTimeout: Duration(1e9)}}},
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	RestrictFrame(f, 9)
-	for i := range f.Ops {
-		if f.Ops[i].Type != invalidOp(0).Type {
-			t.Errorf("op %d was not replaced", i)
-		}
-	}
-}

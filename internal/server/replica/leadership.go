@@ -40,10 +40,10 @@ func (l *Leadership) Addresses() []string {
 }
 
 // ServingTerm returns the term in which this node may serve clients. It returns 0 unless this node
-// is the leader and the cluster is bootstrapped.
+// is the leader and the cluster can serve calls.
 func (l *Leadership) ServingTerm() uint64 {
 	now, _ := l.log.Leadership()
-	if !now.Leading || l.replica.ClusterID() == "" {
+	if !now.Leading || !l.replica.State().CanServe() {
 		return 0
 	}
 	return now.Term

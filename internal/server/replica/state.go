@@ -29,6 +29,9 @@ type State struct {
 	OpensAt time.Time
 }
 
+// CanServe reports whether the cluster is bootstrapped, and uses a version at which a leader serves calls.
+func (s State) CanServe() bool { return s.Cluster != "" && s.Version >= core.OldestServed }
+
 // State returns a consistent summary of the state after the last entry. It does not block.
 func (r *Replica) State() State { return *r.state.Load() }
 
@@ -52,16 +55,6 @@ func (r *Replica) AwaitWaiters(ctx context.Context, on core.Object, n int) error
 		return fmt.Errorf("await %d waiters on %q: %w", n, on.Name, context.Cause(ctx))
 	}
 	return nil
-}
-
-// AwaitVersion waits until the cluster uses at least the given state machine version, or until ctx
-// is cancelled. It returns the current version.
-func (r *Replica) AwaitVersion(ctx context.Context, version uint64) (current uint64) {
-	r.await(ctx, func() bool {
-		current = r.machine.Version()
-		return current >= version
-	})
-	return current
 }
 
 // await calls done with mu held, now and after each entry, until it returns true. It returns false if ctx is

@@ -191,7 +191,7 @@ func (a *attachment) takeOutbox() {
 	a.filter.apply(a.taken)
 	for i := range a.taken {
 		switch o := &a.taken[i]; {
-		case o.Code == core.Forbidden:
+		case o.Code == core.Forbidden, o.Code == core.Invalid:
 			o.Data = a.reasons.take(o.Seq)
 		case o.Code == core.Limit:
 			a.admission.ExplainLimit(a.caller, o)
@@ -378,7 +378,7 @@ func (a *attachment) submitFrame(frame *machine.Frame) {
 	allowed := a.admission.PermitOps(a.caller, frame, a.reasons.add)
 	// RestrictFrame must run after PermitOps, which would otherwise report the substituted ops as
 	// forbidden.
-	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version)
+	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version, a.reasons.add)
 	protocol.RestrictSelects(frame, a.server.cfg.Log.Engine().Name())
 	urgency := protocol.FrameUrgency(frame)
 	var room capacity.Reservation

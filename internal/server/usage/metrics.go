@@ -46,12 +46,10 @@ func (r ranking[T]) with(item T, score float64) ranking[T] {
 // their quotas.
 func QuotaMetrics(l *quota.Ledger) (all []telemetry.Quota) {
 	var nearest [len(quota.Amounts{})]ranking[quota.Usage]
-	if l.HasReserve() { // before core.VersionOfQuotas, there is only one client, whose usage equals the cluster's
-		for _, c := range l.Clients() {
-			for r := range quota.Resources() {
-				u := l.Usage(c, r)
-				nearest[r] = nearest[r].with(u, u.Fraction())
-			}
+	for _, c := range l.Clients() {
+		for r := range quota.Resources() {
+			u := l.Usage(c, r)
+			nearest[r] = nearest[r].with(u, u.Fraction())
 		}
 	}
 	add := func(u quota.Usage) {

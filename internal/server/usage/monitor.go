@@ -49,18 +49,18 @@ type limit struct {
 // Run proposes quotas and warns about high usage until ctx is cancelled. Call it when this node becomes
 // the leader.
 func (m Monitor) Run(ctx context.Context) {
+	select {
+	case <-m.Replica.Servable():
+	case <-ctx.Done():
+	}
 	warned := map[limit]time.Time{}
 	for ctx.Err() == nil {
 		l := m.Replica.Ledger()
 		m.warn(l, warned)
 		pause, cancel := context.WithTimeout(ctx, Interval)
-		if l.HasReserve() {
-			m.proposeQuotas(ctx, l)
-			m.proposeChannelLimit(ctx)
-			<-pause.Done()
-		} else {
-			m.Replica.AwaitVersion(pause, core.VersionOfQuotas)
-		}
+		m.proposeQuotas(ctx, l)
+		m.proposeChannelLimit(ctx)
+		<-pause.Done()
 		cancel()
 	}
 }
@@ -73,8 +73,7 @@ func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
 	if m.Rights != nil {
 		maps.Insert(changes, m.Rights.Quotas())
 	}
-	if limit := resultLimit(m.Capacity.Usages(), l.Usage(quota.Cluster, quota.ResultBytes).Limit); limit < quota.ResultBytes.Max() &&
-		m.Replica.State().Version >= core.VersionOfResultData {
+	if limit := resultLimit(m.Capacity.Usages(), l.Usage(quota.Cluster, quota.ResultBytes).Limit); limit < quota.ResultBytes.Max() {
 		cluster := changes[quota.Cluster]
 		cluster.Limits[quota.ResultBytes] = limit
 		changes[quota.Cluster] = cluster
@@ -100,7 +99,7 @@ func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
 // small changes, because free disk space changes constantly.
 func (m Monitor) proposeChannelLimit(ctx context.Context) {
 	limit, current := channelLimit(m.Capacity.Usages()), m.Replica.ChannelLimit()
-	if max(limit-current, current-limit) > current/20 && m.Replica.State().Version >= core.VersionOfBacklogs {
+	if max(limit-current, current-limit) > current/20 && m.Replica.State().Version >= core.LatestVersion {
 		command := &machine.SetChannelLimit{Size: limit}
 		_, _, _ = m.Log.ProposeWeighted(ctx, machine.AppendCommand(nil, command), machine.Weight(command))
 	}

@@ -20,10 +20,7 @@ const (
 // High returns the usages that operators should be warned about, for the cluster and the given clients.
 // Those closest to their limits come first.
 func High(l *quota.Ledger, clients []quota.Client) (high []quota.Usage) {
-	if l.HasReserve() { // before core.VersionOfQuotas, the cluster's limits are reported under quota.Nobody
-		clients = append(slices.Clip(clients), quota.Cluster)
-	}
-	for _, c := range clients {
+	for _, c := range append(slices.Clip(clients), quota.Cluster) {
 		for r := range quota.Quotas() {
 			if u := l.Usage(c, r); u.IsHigh() {
 				high = append(high, u)
@@ -37,7 +34,7 @@ func High(l *quota.Ledger, clients []quota.Client) (high []quota.Usage) {
 // Report returns the usage of the cluster and the given clients. If seesAll is set, the warnings may also
 // name other clients.
 func Report(l *quota.Ledger, clients []quota.Client, seesAll bool) *coordv1.GetUsageResponse {
-	out := &coordv1.GetUsageResponse{QuotasApply: l.HasReserve()}
+	out := &coordv1.GetUsageResponse{QuotasApply: true}
 	for r := range quota.Resources() {
 		out.Cluster = append(out.Cluster, encode(l.Usage(quota.Cluster, r)))
 	}

@@ -27,8 +27,8 @@ const (
 	// WindowBytes is the size of Link.Window. It is at least as large as the largest response.
 	WindowBytes = 4 << 20
 
-	// windowTime is how long a response may occupy Link.Window. The limit is needed because followers running 0.4.0 or
-	// earlier stop reading a stream when their client stops reading.
+	// windowTime is how long a response may occupy Link.Window. Without the limit, a few streams that a
+	// follower has stopped reading would block all others.
 	windowTime = time.Second
 )
 

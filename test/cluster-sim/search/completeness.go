@@ -11,8 +11,9 @@ import (
 // exemptions returns the features that the simulation does not exercise, each with the reason.
 func exemptions() map[string]string {
 	return map[string]string{
-		"command: Sessions": "only releases up to 0.2.0 propose it",
-		"code: Ended":       "the state machine never returns it",
+		"command: Sessions":      "only releases up to 0.2.0 propose it",
+		"command: DeleteObjects": "only releases up to 0.3.0 propose it",
+		"code: Ended":            "the state machine never returns it",
 	}
 }
 

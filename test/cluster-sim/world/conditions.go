@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core"
 )
 
 // conditions describe the environment of a run. Unlike faults, they remain in effect while progress is checked.
@@ -56,7 +56,7 @@ func newConditions(r *rand.Rand, seed uint64, names []string, secureOneIn, crowd
 	r = rand.New(rand.NewPCG(seed, ^seed)) // further conditions do not change the plans of recorded seeds
 	c.largeFleet = has("large-fleet", 6)
 	if old {
-		c.oldVersion = oldestVersion + r.Uint64N(machine.Version-oldestVersion)
+		c.oldVersion = core.OldestServed
 	}
 	c.scale = 1
 	if c.crowded = has("crowded", crowdedOneIn); c.crowded {

@@ -31,7 +31,7 @@
 //
 // The seed also chooses conditions that last for the whole run (conditions.go): slow syncs, connection
 // attempts or round trips, a low stream limit, TLS with access control, short-lived JWTs for the service
-// (issuer.go), and a cluster that still uses the state machine version of 0.3.0 or of a later release.
+// (issuer.go), and a cluster that still uses the state machine version of the previous release.
 //
 // While the service runs, some steps are routine operations (routine.go, cleanup.go, restore.go) or make a
 // replica crash, hang or shut down. The operations affect only the service, because the workloads'

@@ -85,9 +85,6 @@ func (w *world) readCached(ctx context.Context, whileFull func(context.Context))
 	defer conn.Close()
 	fill, cancel := w.fillContext(ctx)
 	defer cancel()
-	if checkUpgraded(fill, conn) != nil {
-		return // the snapshots of earlier versions contain every copy
-	}
 	var reads atomic.Int64
 	var readers sync.WaitGroup
 	name, ttl, onces := crowdPrefix+"cached/"+rand.Text(), w.allow(fillTime+2*fullTime), coordv1.NewOnceServiceClient(conn)

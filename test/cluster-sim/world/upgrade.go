@@ -10,13 +10,9 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/raftstore"
 )
-
-// oldestVersion is the state machine version of 0.3.0, the last one that uses the DeleteObjects command.
-const oldestVersion = core.VersionOfExactCleanup - 1
 
 // An olderMachine makes a cluster start with an earlier state machine version, as if an older release had created it.
 // With --manual-upgrade, the cluster keeps that version until the operator finishes the upgrade.

@@ -37,7 +37,7 @@ func expiryWorkload() Workload {
 		},
 		Final: awaitExpiry,
 		Check: checkExpiry,
-	}.afterUpgrade()
+	}
 }
 
 // An expiringOnce keeps the handle of a once between calls, because the handle remembers the result too.

@@ -57,7 +57,7 @@ func flightWorkload() Workload {
 			return fmt.Errorf("call %s: %w", flightObject, ctx.Err())
 		},
 		Check: checkFlight,
-	}.after((*Worker).probeStoredResults)
+	}
 }
 
 func (w *Worker) callFlight(ctx context.Context) {

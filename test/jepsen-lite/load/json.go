@@ -45,7 +45,7 @@ func jsonWorkload() Workload {
 			}
 			return append(checkLocks(ops), repeats)
 		},
-	}.afterUpgrade()
+	}
 }
 
 // CountRepeatedLocks counts the locks that were granted to a request without a stream after a copy of it had

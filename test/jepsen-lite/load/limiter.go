@@ -40,7 +40,7 @@ func limiterWorkload() Workload {
 		Check: checkLimiters,
 	}.withObjects(client.KindLimiter, []string{"limiter/fixed", changingLimiter}, func(ctx context.Context, w *Worker, object string) {
 		w.useLimiter(ctx, object)
-	}).afterUpgrade()
+	})
 }
 
 func (w *Worker) useLimiter(ctx context.Context, object string) {

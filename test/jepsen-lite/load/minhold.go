@@ -30,7 +30,7 @@ func minHoldWorkload() Workload {
 		Check: checkMinHolds,
 	}.withObjects(client.KindLock, []string{"minhold/short", longMinHoldLock}, func(ctx context.Context, w *Worker, object string) {
 		w.lockWithMinHold(ctx, object)
-	}).afterUpgrade()
+	})
 }
 
 func (w *Worker) lockWithMinHold(ctx context.Context, object string) {

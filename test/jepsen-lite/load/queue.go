@@ -45,7 +45,7 @@ func queueWorkload() Workload {
 			return errors.Join(newQueueUser(w, plainQueue).drain(ctx), newQueueUser(w, redrivenQueue).drain(ctx))
 		},
 		Check: checkQueues,
-	}.afterUpgrade()
+	}
 }
 
 // A queueUser has a worker's handles of a queue and of its dead-letter channel.

@@ -54,7 +54,7 @@ func clientKinds() []string {
 //	free           Parent; Found
 func redisWorkload() Workload {
 	return Workload{
-		Name: "redis", Threads: 2, TTL: time.Second, NeedsUpgrade: true,
+		Name: "redis", Threads: 2, TTL: time.Second,
 		About: "Workers take one lock with redsync, with plain Redis commands, with values that their rivals use too, and with the " +
 			"Go client. Two of them must never hold it at the same time, no key may end early, tokens must rise, and each kind " +
 			"of client must get the lock.",
@@ -62,7 +62,6 @@ func redisWorkload() Workload {
 			c := newRedisClient(w)
 			defer context.AfterFunc(ctx, func() { _ = c.redis.Close() })() // go-redis does not stop reading when ctx ends
 			defer c.redis.Close()
-			c.awaitUpgrade(ctx)
 			w.repeat(ctx, c.step)
 		},
 		Final: waitUntilFree(client.KindLock, redisLock),
@@ -95,13 +94,6 @@ func newRedisClient(w *Worker) *redisClient {
 	}
 	c.redis = redis.NewClient(options)
 	return c
-}
-
-// awaitUpgrade returns when the cluster accepts keys, or ctx ends.
-func (c *redisClient) awaitUpgrade(ctx context.Context) {
-	for ctx.Err() == nil && c.redis.SetNX(ctx, "redis-probe", "1", time.Millisecond).Err() != nil {
-		sleep(ctx, 200*time.Millisecond)
-	}
 }
 
 func (c *redisClient) step(ctx context.Context) {

@@ -63,7 +63,7 @@ func shardsWorkload() Workload {
 			return w.startAtOnce(ctx, "shards/crowd", maxOwners+10, maxOwners+3)
 		},
 		Check: checkShards,
-	}.afterUpgrade()
+	}
 }
 
 func (w *Worker) visitCommonSet(ctx context.Context) {

@@ -28,7 +28,7 @@ func slotsWorkload() Workload {
 			return
 		}
 		w.holdSlots(ctx, object)
-	}).afterUpgrade()
+	})
 }
 
 func (w *Worker) holdSlots(ctx context.Context, object string) {

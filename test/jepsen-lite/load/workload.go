@@ -21,10 +21,6 @@ type Workload struct {
 	// UnlockPanics has Unlock panic if a lock was lost. Otherwise the client ignores that.
 	UnlockPanics bool
 
-	// NeedsUpgrade says that older nodes and clients may lack the primitive. The workload records nothing
-	// until all nodes have it.
-	NeedsUpgrade bool
-
 	// Run is the work of one worker. It returns when ctx ends.
 	Run func(ctx context.Context, w *Worker)
 
