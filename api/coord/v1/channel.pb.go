@@ -662,8 +662,7 @@ type GiveBackRequest struct {
 	// The request ID of the Receive call.
 	Delivery string `protobuf:"bytes,2,opt,name=delivery,proto3" json:"delivery,omitempty"`
 	// If true, this delivery does not count as an attempt, and the element returns to its original
-	// position. Set this if the receiver is shutting down or never saw the element. See End.unused for
-	// how older clusters behave.
+	// position. Set this if the receiver is shutting down or never saw the element.
 	Unused        bool `protobuf:"varint,3,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -53,9 +53,6 @@ type ChannelServiceClient interface {
 	//
 	// If elements remain, use Send for the next one. Send waits for room, or reports why the element
 	// cannot be sent. If SendAll is rejected, for example with CLOSED or LIMIT, nothing was sent.
-	//
-	// Below cluster version 10, the call fails with UNFIT, and older nodes do not implement it. Before
-	// falling back to Send, make sure that no earlier attempt can have taken effect.
 	SendAll(ctx context.Context, in *SendAllRequest, opts ...grpc.CallOption) (*SendAllResponse, error)
 	// Receive takes the highest-priority element, choosing the oldest if there is a tie. It fails with
 	// CLOSED once the channel is closed and no more elements can be delivered. If it fails with BUSY or
@@ -84,8 +81,7 @@ type ChannelServiceClient interface {
 	// A resized channel persists until it is deleted. Shrinking a channel does not drop elements; sends
 	// block until there is room again.
 	//
-	// The call fails with NOT_FOUND if the channel does not exist, MISMATCH if it is unbuffered, or
-	// UNFIT if any node is too old to support resizing.
+	// The call fails with NOT_FOUND if the channel does not exist, or MISMATCH if it is unbuffered.
 	ResizeChannel(ctx context.Context, in *ResizeChannelRequest, opts ...grpc.CallOption) (*ResizeChannelResponse, error)
 	// Nack ends a delivery attempt, like GiveBack, and also records why the attempt failed. It fails
 	// with NOT_FOUND if the caller no longer holds the element.
@@ -233,9 +229,6 @@ type ChannelServiceServer interface {
 	//
 	// If elements remain, use Send for the next one. Send waits for room, or reports why the element
 	// cannot be sent. If SendAll is rejected, for example with CLOSED or LIMIT, nothing was sent.
-	//
-	// Below cluster version 10, the call fails with UNFIT, and older nodes do not implement it. Before
-	// falling back to Send, make sure that no earlier attempt can have taken effect.
 	SendAll(context.Context, *SendAllRequest) (*SendAllResponse, error)
 	// Receive takes the highest-priority element, choosing the oldest if there is a tie. It fails with
 	// CLOSED once the channel is closed and no more elements can be delivered. If it fails with BUSY or
@@ -264,8 +257,7 @@ type ChannelServiceServer interface {
 	// A resized channel persists until it is deleted. Shrinking a channel does not drop elements; sends
 	// block until there is room again.
 	//
-	// The call fails with NOT_FOUND if the channel does not exist, MISMATCH if it is unbuffered, or
-	// UNFIT if any node is too old to support resizing.
+	// The call fails with NOT_FOUND if the channel does not exist, or MISMATCH if it is unbuffered.
 	ResizeChannel(context.Context, *ResizeChannelRequest) (*ResizeChannelResponse, error)
 	// Nack ends a delivery attempt, like GiveBack, and also records why the attempt failed. It fails
 	// with NOT_FOUND if the caller no longer holds the element.

@@ -94,29 +94,28 @@ type StatusResponse struct {
 	EngineClusterId string `protobuf:"bytes,20,opt,name=engine_cluster_id,json=engineClusterId,proto3" json:"engine_cluster_id,omitempty"`
 	// How much longer a restored cluster will wait before it accepts new sessions.
 	SessionsOpenIn *durationpb.Duration `protobuf:"bytes,21,opt,name=sessions_open_in,json=sessionsOpenIn,proto3" json:"sessions_open_in,omitempty"`
-	// The cluster's state machine version, or 0 if the node is too old to report it. The version
+	// The cluster's state machine version. The version
 	// increases when the last node is upgraded or when FinishUpgrade is called.
 	MachineVersion uint64 `protobuf:"varint,22,opt,name=machine_version,json=machineVersion,proto3" json:"machine_version,omitempty"`
-	// The latest state machine version that the node supports, or 0 if the node is too old to report it.
+	// The latest state machine version that the node supports.
 	LatestMachineVersion uint64 `protobuf:"varint,23,opt,name=latest_machine_version,json=latestMachineVersion,proto3" json:"latest_machine_version,omitempty"`
 	// True if the node runs with --manual-upgrade. In that case, the cluster stays at its current
 	// version until FinishUpgrade is called.
 	ManualUpgrade bool `protobuf:"varint,24,opt,name=manual_upgrade,json=manualUpgrade,proto3" json:"manual_upgrade,omitempty"`
 	// Unset if scheduled backups are disabled on this node.
 	ScheduledBackups *ScheduledBackups `protobuf:"bytes,25,opt,name=scheduled_backups,json=scheduledBackups,proto3" json:"scheduled_backups,omitempty"`
-	// The node's own certificates. Empty without TLS, or if the node is too old to report them.
+	// The node's own certificates. Empty without TLS.
 	Certificates []*CertificateStatus `protobuf:"bytes,26,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	// The token issuers in the node's credentials file.
 	Issuers []*IssuerStatus `protobuf:"bytes,27,rep,name=issuers,proto3" json:"issuers,omitempty"`
 	// A description of the node's access control, which is the same on all nodes that are configured
-	// alike. Its format may change. Empty if the node is too old to report it.
+	// alike. Its format may change.
 	AccessControl string `protobuf:"bytes,28,opt,name=access_control,json=accessControl,proto3" json:"access_control,omitempty"`
 	// True if the node would bootstrap a new cluster after losing its data directory, because its
 	// --join lists no other node.
 	BootstrapsAlone bool `protobuf:"varint,29,opt,name=bootstraps_alone,json=bootstrapsAlone,proto3" json:"bootstraps_alone,omitempty"`
 	// The number of streams and waiting calls that clients have open on this node. All sessions of a Go
-	// client count as one. Clients use it to estimate how many of them would fail over together. Unset if
-	// the node is too old to report it.
+	// client count as one. Clients use it to estimate how many of them would fail over together.
 	OpenCalls *int64 `protobuf:"varint,30,opt,name=open_calls,json=openCalls,proto3,oneof" json:"open_calls,omitempty"`
 	// The files that have changed and have been unusable for at least ten seconds: "credentials",
 	// "issuer", "client_tls", "peer_tls", "etcd" or "config". The reason is only in the node's log,

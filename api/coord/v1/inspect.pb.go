@@ -844,7 +844,7 @@ type GetHistoryRequest struct {
 	// The maximum number of holds to return, up to 1,000. Defaults to 20. Fewer are returned if their
 	// text fields total more than 1 MiB.
 	Limit int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	// If set, only this session's holds are returned. Nodes of 0.4.0 and earlier ignore it over gRPC.
+	// If set, only this session's holds are returned.
 	SessionId     uint64 `protobuf:"varint,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1400,9 +1400,6 @@ type WatchRequest struct {
 	After *uint64 `protobuf:"varint,3,opt,name=after,proto3,oneof" json:"after,omitempty"`
 	// Watches all objects whose names start with this prefix. Set this field instead of `name`. The
 	// caller needs permission only for the matching objects.
-	//
-	// Nodes running release 0.2.0 or earlier do not support this field. They ignore it in a gRPC request
-	// and reject it as a URL parameter.
 	Prefix        string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

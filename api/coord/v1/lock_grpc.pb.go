@@ -53,9 +53,7 @@ const (
 // CancelCall.
 //
 // During an upgrade, a new feature is unavailable until every node supports it. Calls to that feature
-// fail with UNFIT. Older nodes silently ignore unknown fields, so check StatusResponse.machine_version
-// before using a new field. The fields `group`, `slots`, `min_hold`, `keep` and `delay` require
-// cluster version 6.
+// fail with UNFIT. Nodes of the previous release ignore unknown fields, so upgrade the nodes first.
 type LockServiceClient interface {
 	// Lock acquires one or more locks atomically. BUSY and TIMED_OUT are returned as errors with the
 	// gRPC code ABORTED.
@@ -123,9 +121,7 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // CancelCall.
 //
 // During an upgrade, a new feature is unavailable until every node supports it. Calls to that feature
-// fail with UNFIT. Older nodes silently ignore unknown fields, so check StatusResponse.machine_version
-// before using a new field. The fields `group`, `slots`, `min_hold`, `keep` and `delay` require
-// cluster version 6.
+// fail with UNFIT. Nodes of the previous release ignore unknown fields, so upgrade the nodes first.
 type LockServiceServer interface {
 	// Lock acquires one or more locks atomically. BUSY and TIMED_OUT are returned as errors with the
 	// gRPC code ABORTED.

@@ -45,7 +45,7 @@ type ObjectServiceClient interface {
 	// still be working, so only fencing tokens protect the data.
 	//
 	// If the hold has already ended, the call fails with NOT_FOUND. On a retry, this can mean that an
-	// earlier attempt succeeded. If the cluster version is below 8, the call fails with UNFIT.
+	// earlier attempt succeeded.
 	//
 	// A Redis key without a TTL never expires, so you must set `now` to revoke it. Otherwise, the call
 	// fails with UNFIT.
@@ -102,7 +102,7 @@ type ObjectServiceServer interface {
 	// still be working, so only fencing tokens protect the data.
 	//
 	// If the hold has already ended, the call fails with NOT_FOUND. On a retry, this can mean that an
-	// earlier attempt succeeded. If the cluster version is below 8, the call fails with UNFIT.
+	// earlier attempt succeeded.
 	//
 	// A Redis key without a TTL never expires, so you must set `now` to revoke it. Otherwise, the call
 	// fails with UNFIT.

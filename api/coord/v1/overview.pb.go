@@ -1517,14 +1517,13 @@ type MemberHealth struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Member  *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Answers bool                   `protobuf:"varint,2,opt,name=answers,proto3" json:"answers,omitempty"`
-	// Why the member is unreachable or not ready. Empty if the member is healthy. It is also empty for a
-	// reachable member that runs an older release.
+	// Why the member is unreachable or not ready. Empty if the member is healthy.
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
 	// The member's applied log index. The `lag` field is the number of entries by which this member
 	// trails the most up-to-date member. Both fields are set only if the member responded.
 	AppliedIndex uint64 `protobuf:"varint,4,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	Lag          uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
-	// Unset if the member did not respond, or runs an older release.
+	// Unset if the member did not respond.
 	Details       *MemberDetails `protobuf:"bytes,6,opt,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -31,7 +31,7 @@ type AcquireRequest struct {
 	// The number of permits. Defaults to 1.
 	Count int64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	// The semaphore's limit. The first call stores it, and later calls must specify either the same
-	// limit or 0. After a Resize, any limit is accepted (cluster version 4 and later).
+	// limit or 0. After a Resize, any limit is accepted.
 	Limit int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`
@@ -179,7 +179,7 @@ type AcquireResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The permits' slot numbers, in ascending order. Each number is less than the semaphore's limit, and
 	// no two holders have the same number at the same time. Empty if the hold has more than 4,096
-	// permits, or if any node is too old to support slots.
+	// permits.
 	Slots []int64 `protobuf:"varint,1,rep,packed,name=slots,proto3" json:"slots,omitempty"`
 	// The `seq` and `waited_for` fields have the same meaning as in LockResponse.
 	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`

@@ -29,9 +29,8 @@ const (
 // ErrorInfo.metadata.
 //
 // Error messages have the form "op: cause; hint". The metadata also contains each part separately,
-// under the keys "op", "cause" and "hint". The keys "op" and "hint" are omitted if empty. Nodes
-// running release 0.3.0 or earlier omit all three keys. This text is for display only, so programs
-// should branch on the reason instead.
+// under the keys "op", "cause" and "hint". The keys "op" and "hint" are omitted if empty. This text
+// is for display only, so programs should branch on the reason instead.
 type Reason int32
 
 const (
@@ -196,8 +195,7 @@ const (
 	Kind_KIND_COND        Kind = 6
 	Kind_KIND_MAP         Kind = 7
 	Kind_KIND_CHAN        Kind = 8
-	// Requires cluster version 6; see RequireVersion.
-	Kind_KIND_LIMITER Kind = 9
+	Kind_KIND_LIMITER     Kind = 9
 )
 
 // Enum value maps for Kind.
@@ -2109,14 +2107,13 @@ type Arm struct {
 	// The limiter's rate and burst. If unset, the limiter must already exist.
 	Bucket *TokenBucket `protobuf:"bytes,12,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	// How long a sent element stays in the channel before it can be received, up to 366 days. The
-	// channel must be buffered. Requires cluster version 6.
+	// channel must be buffered.
 	Delay *durationpb.Duration `protobuf:"bytes,13,opt,name=delay,proto3" json:"delay,omitempty"`
 	// If true, the cluster notifies the holder when another call requests the lock. The notification is
 	// the same as for `delegated`: a GRANTED outcome with Outcome.delegated unset. In every other
 	// respect the hold is an ordinary one, and the client need not release it.
 	//
 	// Valid only on a stream, for an exclusive lock that is not delegated and not part of a COMMIT_ALL.
-	// Requires cluster version 10.
 	Notify bool `protobuf:"varint,14,opt,name=notify,proto3" json:"notify,omitempty"`
 	// If true, receives only an element that has not failed yet, and lets all other receivers go first.
 	// Workers set this field while they back off, so that failing jobs do not delay the others. The arm
@@ -2350,19 +2347,17 @@ type Wait struct {
 	// The call site as file:line, up to 256 bytes. It appears in deadlock reports.
 	Site string `protobuf:"bytes,10,opt,name=site,proto3" json:"site,omitempty"`
 	// The caller's group, such as a tenant name, up to 256 bytes. A semaphore serves groups round-robin.
-	// This field is valid only if the call waits for a single semaphore and nothing else. Requires
-	// cluster version 6.
+	// This field is valid only if the call waits for a single semaphore and nothing else.
 	Group string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
 	// The minimum time that the locks stay held, up to 24 h. The minimum applies even if the caller
 	// releases them sooner or its session ends. Valid only if all arms are locks and none is delegated.
-	// Requires cluster version 6.
 	MinHold *durationpb.Duration `protobuf:"bytes,12,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// If true, returns TIMED_OUT immediately when the expected wait exceeds wait_limit. This field is
 	// valid only if the call waits for a single limiter and nothing else.
 	FailFast bool `protobuf:"varint,13,opt,name=fail_fast,json=failFast,proto3" json:"fail_fast,omitempty"`
 	// If this call creates a semaphore, this field sets its idle timeout, from 1 s to 3,660 days. The
 	// semaphore is deleted once nobody has held or requested it for this long. Resizing the semaphore
-	// removes the timeout. Requires cluster version 9.
+	// removes the timeout.
 	IdleTimeout   *durationpb.Duration `protobuf:"bytes,14,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2568,9 +2563,6 @@ type End struct {
 	// If true, the cluster treats the hold as if it had never been used: it does not count a delivery
 	// attempt or enforce min_hold. Set this field if the hold never reached the application, or if you
 	// are returning a channel element during shutdown.
-	//
-	// Clusters below version 6 ignore this field. In versions 6 to 8, the delivery attempt is still
-	// counted if the channel has no retry policy.
 	Unused        bool `protobuf:"varint,2,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2674,7 +2666,7 @@ func (x *Release) GetCount() int64 {
 }
 
 // ReleaseSlots releases the permits with the given slot numbers. It returns INVALID if a slot does not
-// belong to the hold or is listed twice. Requires cluster version 6.
+// belong to the hold or is listed twice.
 type ReleaseSlots struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -2797,9 +2789,7 @@ func (x *SlotRange) GetArm() uint32 {
 // given version. It returns DONE if so, and INVALID otherwise. A cluster adopts a version only when
 // all its nodes support it.
 //
-// Older nodes silently ignore unknown fields, so send this op before using a newer field. If a node is
-// too old to support the op itself, the node returns INVALID. With access control enabled, such a node
-// returns FORBIDDEN instead.
+// Nodes of the previous release ignore unknown fields, so send this op before using a newer field.
 type RequireVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -2844,7 +2834,7 @@ func (x *RequireVersion) GetVersion() uint64 {
 	return 0
 }
 
-// LimiterOp is a non-blocking operation on a limiter. Requires cluster version 6.
+// LimiterOp is a non-blocking operation on a limiter.
 type LimiterOp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3234,7 +3224,7 @@ type Complete struct {
 	Result []byte  `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
 	End    OnceEnd `protobuf:"varint,3,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
 	// How long the cluster keeps the result, up to 3,660 days. If 0, the result is kept until the Once
-	// is deleted. Requires cluster version 6.
+	// is deleted.
 	Keep          *durationpb.Duration `protobuf:"bytes,4,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3345,7 +3335,7 @@ func (x *Acknowledge) GetTarget() uint64 {
 
 // Nack ends a delivery attempt, like End, and also records why the attempt failed. On success, it
 // returns DONE with a NackResult in Outcome.value. It returns NOT_FOUND if the caller no longer holds
-// the element. Requires cluster version 6.
+// the element.
 type Nack struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -3501,7 +3491,7 @@ func (x *RetryPolicy) GetDeadLetter() string {
 // request specifies a capacity, the channel is first created if necessary.
 //
 // The op returns MISMATCH with the value -3 if the dead-letter channel is closed, is unbuffered or
-// uses a different codec. Requires cluster version 6.
+// uses a different codec.
 type SetRetryPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3576,7 +3566,7 @@ func (x *SetRetryPolicy) GetPolicy() *RetryPolicy {
 // that were set aside, even if the source channel is full.
 //
 // The op returns DONE with the number of elements moved. It returns BUSY if nothing was moved because
-// there was no room. Requires cluster version 6.
+// there was no room.
 type Redrive struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3703,7 +3693,7 @@ func (x *DeadLetter) GetReason() string {
 
 // SendAll sends the longest prefix of a batch that the channel can accept without waiting. It returns
 // DONE with the number of elements sent, which can be 0. Any other code means that nothing was sent.
-// See ChannelService.SendAll. Requires cluster version 10.
+// See ChannelService.SendAll.
 type SendAll struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -4028,7 +4018,7 @@ type MapOp struct {
 	Codec string `protobuf:"bytes,6,opt,name=codec,proto3" json:"codec,omitempty"`
 	// If this op creates the map, this field sets its idle timeout, from 1 s to 3,660 days. The map and
 	// its entries are deleted once nobody has read or modified the map for this long. Watches and stale
-	// reads do not reset the timeout. Requires cluster version 9.
+	// reads do not reset the timeout.
 	IdleTimeout   *durationpb.Duration `protobuf:"bytes,7,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4591,6 +4581,7 @@ type Outcome struct {
 	// A received channel element, the result of a Once, or a map value.
 	//
 	// For FORBIDDEN, this field contains a message that names the principal and the missing permission.
+	// For INVALID, it might say that the op needs a later cluster version.
 	// The message might be empty if the client has reattached. For LIMIT, the message describes the
 	// limit, who is using the resource, and how to resolve the problem.
 	Data []byte `protobuf:"bytes,8,opt,name=data,proto3" json:"data,omitempty"`
@@ -4602,9 +4593,7 @@ type Outcome struct {
 	// In a GRANTED outcome, true if the arm set `delegated` or `notify` and no other call has requested
 	// the lock yet.
 	Delegated bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
-	// The slot numbers of the granted permits, in ascending order within each arm. Slots require cluster
-	// version 6. When the cluster upgrades to that version, it assigns slots to existing holders and
-	// sends each of them a second GRANTED outcome.
+	// The slot numbers of the granted permits, in ascending order within each arm.
 	Slots []*SlotRange `protobuf:"bytes,12,rep,name=slots,proto3" json:"slots,omitempty"`
 	// Set in a GRANTED outcome if the received element was dead-lettered by another channel.
 	DeadLetter *DeadLetter `protobuf:"bytes,13,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`

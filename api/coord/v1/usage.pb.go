@@ -119,7 +119,7 @@ type GetUsageResponse struct {
 	// One warning for each resource whose usage has reached 80% of its limit. Each warning suggests a
 	// command to address the problem. At most 20 warnings are returned.
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// True if the cluster tracks usage per client and enforces quotas, which requires cluster version 9.
+	// Always true.
 	QuotasApply bool `protobuf:"varint,7,opt,name=quotas_apply,json=quotasApply,proto3" json:"quotas_apply,omitempty"`
 	// The 20 largest objects that have no further prefix, starting with the largest. Only objects that
 	// can be deleted are listed. Their usage is also included in `prefixes`, under the requested prefix.

@@ -40,14 +40,12 @@ const (
 // what the cleanup will do. For each subsequent call, send the same fields along with the
 // next_page_token from the previous response. Each of these calls works for about half a second and
 // then reports its progress. A failed call might have done part of its work, but it is safe to retry.
-//
-// Calls that modify state fail with UNFIT if the cluster version is below 9.
 type UsageServiceClient interface {
 	// GetUsage reports current usage against each limit. Callers with read permission on the cluster see
 	// all clients; other callers see only themselves.
 	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error)
-	// DeleteObjects deletes all objects with the given kind and name prefix, except those in use. In
-	// cluster version 10 and later, an object is deleted only if it was included in the dry run and has
+	// DeleteObjects deletes all objects with the given kind and name prefix, except those in use. An
+	// object is deleted only if it was included in the dry run and has
 	// not changed since. The call requires admin permission on all names with the prefix.
 	DeleteObjects(ctx context.Context, in *DeleteObjectsRequest, opts ...grpc.CallOption) (*DeleteObjectsResponse, error)
 	// RevokeSessions revokes all sessions and Redis keys that a client had at the time of the dry run;
@@ -177,14 +175,12 @@ func (c *usageServiceClient) RedriveDeadLetter(ctx context.Context, in *RedriveD
 // what the cleanup will do. For each subsequent call, send the same fields along with the
 // next_page_token from the previous response. Each of these calls works for about half a second and
 // then reports its progress. A failed call might have done part of its work, but it is safe to retry.
-//
-// Calls that modify state fail with UNFIT if the cluster version is below 9.
 type UsageServiceServer interface {
 	// GetUsage reports current usage against each limit. Callers with read permission on the cluster see
 	// all clients; other callers see only themselves.
 	GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error)
-	// DeleteObjects deletes all objects with the given kind and name prefix, except those in use. In
-	// cluster version 10 and later, an object is deleted only if it was included in the dry run and has
+	// DeleteObjects deletes all objects with the given kind and name prefix, except those in use. An
+	// object is deleted only if it was included in the dry run and has
 	// not changed since. The call requires admin permission on all names with the prefix.
 	DeleteObjects(context.Context, *DeleteObjectsRequest) (*DeleteObjectsResponse, error)
 	// RevokeSessions revokes all sessions and Redis keys that a client had at the time of the dry run;
