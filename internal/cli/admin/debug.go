@@ -16,6 +16,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // debugTimeout is the default --timeout for debug, which has to collect many responses.
@@ -186,7 +187,7 @@ func (c *debugCollector) collect(ctx context.Context, nodes []nodeJSON) (result 
 // returned any files. Otherwise it returns nil.
 func allRefused(nodes []debugNodeJSON) (refused error) {
 	for _, v := range nodes {
-		switch app.ReasonOf(v.err) {
+		switch rpcerror.ReasonOf(v.err) {
 		case coordv1.Reason_REASON_FORBIDDEN, coordv1.Reason_REASON_UNAUTHENTICATED:
 			refused = v.err
 		default:

@@ -83,14 +83,7 @@ func awaitVote(ctx context.Context, a *app.App, action, id string, wait time.Dur
 }
 
 func removeMember(ctx context.Context, a *app.App, action, id string) error {
-	if err := requestRemove(ctx, a, action+" "+id, id); err != nil {
-		return err
-	}
-	return a.PrintText("removed " + id + "\n")
-}
-
-func requestRemove(ctx context.Context, a *app.App, action, id string) error {
-	err := a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := a.RetryAnyNode(ctx, action+" "+id, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := coordv1.NewClusterServiceClient(conn).RemoveMember(ctx, &coordv1.RemoveMemberRequest{NodeId: id})
 		return err
 	})
@@ -99,7 +92,7 @@ func requestRemove(ctx context.Context, a *app.App, action, id string) error {
 	if err != nil && app.AsFailure(err).Code != app.ExitNotFound {
 		return app.WithOutcome(err)
 	}
-	return nil
+	return a.PrintText("removed " + id + "\n")
 }
 
 func transferLeader(ctx context.Context, a *app.App, to []string) error {

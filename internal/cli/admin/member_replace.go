@@ -124,5 +124,5 @@ func checkNoLeftover(ctx context.Context, a *app.App, action string, added *coor
 }
 
 func isUnfit(err error) bool {
-	return err != nil && app.ReasonOf(app.AsFailure(err).Err) == coordv1.Reason_REASON_UNFIT
+	return err != nil && rpcerror.ReasonOf(app.AsFailure(err).Err) == coordv1.Reason_REASON_UNFIT
 }

@@ -18,6 +18,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/display"
 	"coordd.dev/internal/platform/durable"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 func snapshotCommand(a *app.App) *cobra.Command {
@@ -256,7 +257,7 @@ func receiveBackup(ctx context.Context, a *app.App, req *coordv1.SaveSnapshotReq
 		}
 	}
 	err := a.WithNodes(func(n *app.Nodes) error { return n.Stream(ctx, "snapshot save "+display.Quote(path), receive) })
-	if f, ok := errors.AsType[*app.Failure](err); ok && app.ReasonOf(f.Err) == coordv1.Reason_REASON_NO_LEADER {
+	if f, ok := errors.AsType[*app.Failure](err); ok && rpcerror.ReasonOf(f.Err) == coordv1.Reason_REASON_NO_LEADER {
 		f.Hint = "try again; if data directories were deleted, keep their nodes running and pass --stale; " +
 			"if a majority of nodes is permanently lost, back up a surviving node's data directory with coordd snapshot"
 	}

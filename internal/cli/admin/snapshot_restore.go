@@ -14,6 +14,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 const (
@@ -199,6 +200,6 @@ func tryRestore(ctx context.Context, a *app.App, try *app.Attempt, f *io.Section
 	progress.Show("the nodes are loading the backup")
 	try.Idle.Reset(max(time.Duration(a.Timeout), minRestoreTimeout+time.Duration(f.Size()/slowestLoad)*time.Second))
 	out, err := stream.CloseAndRecv()
-	try.Final = sent == f.Size() && app.ReasonOf(err) == coordv1.Reason_REASON_UNSPECIFIED
+	try.Final = sent == f.Size() && rpcerror.ReasonOf(err) == coordv1.Reason_REASON_UNSPECIFIED
 	return out, err
 }

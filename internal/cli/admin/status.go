@@ -13,6 +13,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/rpc/endpoint"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 func statusCommand(a *app.App) *cobra.Command {
@@ -110,7 +111,7 @@ func noAnswerFailure(action string, nodes []nodeJSON, targets []string) error {
 	// Among errors of equal rank, MaxFunc returns the first.
 	worst := slices.MaxFunc(nodes[:len(targets)], func(a, b nodeJSON) int { return cmp.Compare(app.ErrorRank(a.err), app.ErrorRank(b.err)) })
 	fail := app.CallError(action, strings.Join(targets, ","), worst.err)
-	if app.ReasonOf(worst.err) != coordv1.Reason_REASON_UNAUTHENTICATED {
+	if rpcerror.ReasonOf(worst.err) != coordv1.Reason_REASON_UNAUTHENTICATED {
 		fail.Code = app.ExitUnavailable // even if a program other than coordd responded
 	}
 	return fail

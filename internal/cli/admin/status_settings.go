@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/display"
 	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // unfinishedProcedures describes the changes that an operator has made on only some of the nodes. degraded is true
@@ -33,7 +33,7 @@ func accessDisagreement(nodes []nodeJSON) string {
 	bySetting := make(map[string][]string)
 	for _, v := range nodes {
 		setting := v.response.GetAccessControl()
-		if app.ReasonOf(v.err) == coordv1.Reason_REASON_UNAUTHENTICATED {
+		if rpcerror.ReasonOf(v.err) == coordv1.Reason_REASON_UNAUTHENTICATED {
 			setting = "your credentials were rejected"
 		}
 		if setting != "" && v.member != nil {

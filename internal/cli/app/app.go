@@ -53,7 +53,7 @@ type App struct {
 func (a *App) RegisterFlags(root *cobra.Command) {
 	a.Timeout = Duration(5 * time.Second)
 	flags := root.PersistentFlags()
-	flags.StringVar(&a.Endpoints, "endpoints", "", "node addresses, as `host:port,...`, optionally with http:// or, with TLS, https:// (default $COORD_ENDPOINTS or "+defaultEndpoint+")")
+	flags.StringVar(&a.Endpoints, "endpoints", "", "node addresses, as `host:port,...`, optionally with http:// or, with TLS, https:// (default $COORD_ENDPOINTS or "+endpoint.Default+")")
 	flags.StringVarP(&a.Output, "output", "o", FormatTable, "output `format`: table or json (which also applies to errors); get, describe and explain also support wide")
 	flags.Var(&a.Timeout, "timeout", "how long to wait for the cluster to respond; by default, connecting and subcommands that run a command get up to 10s")
 	a.tls.register(flags)

@@ -3,7 +3,6 @@ package app
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -21,8 +20,6 @@ import (
 	"coordd.dev/internal/rpc/endpoint"
 )
 
-const defaultEndpoint = endpoint.Default
-
 // Targets returns the node addresses from --endpoints, falling back to the environment and then the
 // default. It fails on the first invalid address. An address may be a URL whose scheme agrees with the
 // TLS settings.
@@ -32,7 +29,7 @@ func (a *App) Targets() ([]string, error) {
 		from, list = endpoint.EnvEndpoints, a.Getenv(endpoint.EnvEndpoints)
 	}
 	if list == "" {
-		return []string{defaultEndpoint}, nil
+		return []string{endpoint.Default}, nil
 	}
 	targets := input.List(list)
 	if len(targets) == 0 {
@@ -146,9 +143,6 @@ func (a *App) loadTLS(cmd *cobra.Command) error {
 	s.source = source
 	return nil
 }
-
-// clientConfig returns the TLS configuration for a new connection, using the current certificates.
-func (s *tlsFlags) clientConfig() *tls.Config { return s.source.ClientConfig(s.serverName) }
 
 // connectionOptions translates the connection flags into client options.
 func (a *App) connectionOptions() (options []client.Option) {

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/rpc/endpoint"
 )
 
@@ -76,7 +77,7 @@ func (g *githubTokens) fetchFirst(ctx context.Context, timeout time.Duration) er
 	defer cancel()
 	for backoff := minFetchBackoff; ; backoff = min(2*backoff, maxFetchBackoff) {
 		err := g.fetch(ctx)
-		if err == nil || errors.Is(err, errRequestRejected) || Sleep(ctx, backoff) != nil {
+		if err == nil || errors.Is(err, errRequestRejected) || !sleep.For(ctx, backoff) {
 			return err
 		}
 	}
@@ -86,7 +87,7 @@ func (g *githubTokens) fetchFirst(ctx context.Context, timeout time.Duration) er
 // error, and reports the first error of each outage.
 func (g *githubTokens) refresh(ctx context.Context, report func(error)) {
 	var backoff time.Duration
-	for Sleep(ctx, cmp.Or(backoff, g.latest.Load().refreshAfter)) == nil {
+	for sleep.For(ctx, cmp.Or(backoff, g.latest.Load().refreshAfter)) {
 		switch err := g.fetch(ctx); {
 		case err == nil, ctx.Err() != nil:
 			backoff = 0

@@ -26,7 +26,7 @@ func CallError(action, targets string, err error) *Failure {
 	}
 	f := &Failure{Action: action, Code: ExitFailed, Err: err}
 	f.Reason, f.Hint = Explain(rpcerror.FromStatus(err))
-	switch ReasonOf(err) {
+	switch rpcerror.ReasonOf(err) {
 	case coordv1.Reason_REASON_BUSY:
 		f.Code = ExitHeld
 	case coordv1.Reason_REASON_TIMED_OUT:
@@ -122,7 +122,7 @@ func transportReason(message string) string {
 // MayHaveHappened reports whether a failed call might have taken effect. It returns false only if the
 // call never reached a node or was definitely rejected.
 func MayHaveHappened(err error) bool {
-	if reason := ReasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
+	if reason := rpcerror.ReasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
 		return rpcerror.ClassOf(reason).MayHaveHappened
 	}
 	switch s, fromGRPC := status.FromError(err); s.Code() {
@@ -140,7 +140,7 @@ func MayHaveHappened(err error) bool {
 // connections.
 func ErrorRank(err error) int {
 	switch {
-	case ReasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED:
+	case rpcerror.ReasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED:
 		return 3
 	case certs.ParseFault(status.Convert(err).Message()) != "":
 		return 2
@@ -153,11 +153,7 @@ func ErrorRank(err error) int {
 
 // AnotherNodeMayHelp reports whether a failed call might succeed on another node.
 func AnotherNodeMayHelp(err error) bool {
-	scope, code := rpcerror.ClassOf(ReasonOf(err)).Scope, status.Code(err)
+	scope, code := rpcerror.ClassOf(rpcerror.ReasonOf(err)).Scope, status.Code(err)
 	return scope == rpcerror.NodeBusy || scope == rpcerror.NodeUnusable ||
 		code == codes.Unavailable || code == codes.DeadlineExceeded || errors.Is(err, ErrNotMember)
 }
-
-// ReasonOf returns the reason why coordd rejected a call. If the error is not a rejection from coordd,
-// it returns REASON_UNSPECIFIED.
-func ReasonOf(err error) coordv1.Reason { return rpcerror.ReasonOf(err) }

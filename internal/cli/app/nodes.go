@@ -95,7 +95,7 @@ func (a *App) CallNode(ctx context.Context, target string, f RPC) error {
 func (a *App) dialNode(target string) (*grpc.ClientConn, error) {
 	creds := insecure.NewCredentials()
 	if a.tls.source != nil {
-		creds = credentials.NewTLS(a.tls.clientConfig())
+		creds = credentials.NewTLS(a.tls.source.ClientConfig(a.tls.serverName))
 	}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/rpc/rpcerror"
 )
@@ -62,7 +63,7 @@ func (n *Nodes) Stream(ctx context.Context, action string, f func(context.Contex
 		if end, ok := ctx.Deadline(); ok {
 			deadline = end
 		}
-		if time.Until(deadline) < 2*keyRetryInterval || Sleep(ctx, keyRetryInterval) != nil {
+		if time.Until(deadline) < 2*keyRetryInterval || !sleep.For(ctx, keyRetryInterval) {
 			return err
 		}
 	}
@@ -76,7 +77,7 @@ func (n *Nodes) tryEach(ctx context.Context, action string, try *Attempt, f func
 	for ; try.left > 0 && !try.Final; try.left-- {
 		target, token := n.Target(), n.app.currentToken()
 		err := n.attempt(ctx, try, f)
-		if ReasonOf(err) == coordv1.Reason_REASON_UNAUTHENTICATED && !try.Final && n.app.currentToken() != token {
+		if rpcerror.ReasonOf(err) == coordv1.Reason_REASON_UNAUTHENTICATED && !try.Final && n.app.currentToken() != token {
 			err = n.attempt(ctx, try, f) // the token was replaced while the call was in flight
 		}
 		if _, exit := errors.AsType[ExitCode](err); err == nil || exit {
@@ -84,7 +85,7 @@ func (n *Nodes) tryEach(ctx context.Context, action string, try *Attempt, f func
 		}
 		maybeDone = maybeDone || MayHaveHappened(err)
 		reasons = append(reasons, target+": "+CallError("", target, err).Reason)
-		if ReasonOf(err) == coordv1.Reason_REASON_UNAUTHENTICATED {
+		if rpcerror.ReasonOf(err) == coordv1.Reason_REASON_UNAUTHENTICATED {
 			n.Close() // only a new connection presents a rotated certificate
 		}
 		if AnotherNodeMayHelp(err) {
@@ -98,7 +99,7 @@ func (n *Nodes) tryEach(ctx context.Context, action string, try *Attempt, f func
 	}
 	fail := CallError(action, n.String(), failed)
 	fail.MaybeDone = maybeDone
-	if ReasonOf(failed) == coordv1.Reason_REASON_NO_LEADER && len(reasons) > 1 {
+	if rpcerror.ReasonOf(failed) == coordv1.Reason_REASON_NO_LEADER && len(reasons) > 1 {
 		fail.Reason, fail.Hint = "no leader at "+strings.Join(reasons, ", nor at "), "try again"
 	}
 	return fail
@@ -168,7 +169,7 @@ func (n *Nodes) Retry(ctx context.Context, action string, f RPC, retryable func(
 		}
 		maybeDone = maybeDone || fail.MaybeDone
 		last.MaybeDone = maybeDone
-		if !retryable(fail) || Sleep(ctx, retryInterval) != nil {
+		if !retryable(fail) || !sleep.For(ctx, retryInterval) {
 			return last
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/clitest"
+	"coordd.dev/internal/rpc/endpoint"
 	"coordd.dev/internal/server/apierror"
 )
 
@@ -95,7 +96,7 @@ func TestNoDevelopmentClusterForRemoteEndpoints(t *testing.T) {
 // Services and cron jobs often lack an environment variable that a shell has.
 func TestEndpointsHint(t *testing.T) {
 	a := &App{}
-	f := a.WithEndpointsHint(&Failure{Action: "no coordd at " + defaultEndpoint, Reason: "connection refused", Hint: StartClusterHint, Unreachable: true})
+	f := a.WithEndpointsHint(&Failure{Action: "no coordd at " + endpoint.Default, Reason: "connection refused", Hint: StartClusterHint, Unreachable: true})
 	if want := "COORD_ENDPOINTS is not set, and no coordd at 127.0.0.1:7600: connection refused; set the variable, pass --endpoints, or start one: coordd dev"; f.Error() != want {
 		t.Errorf("%s, want %s", f, want)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // watchIdleTimeout is how long a watch may be silent before its stream is considered dead. Nodes send
@@ -73,7 +74,7 @@ func (w *watcher) run(ctx context.Context) error {
 // revision or cluster ID. However, if the user asked for a specific cluster, a rejected cluster ID is
 // treated as an ordinary error.
 func (w *watcher) clusterReplaced(err error) bool {
-	reason := ReasonOf(err)
+	reason := rpcerror.ReasonOf(err)
 	return w.req.After != nil && (reason == coordv1.Reason_REASON_INVALID ||
 		reason == coordv1.Reason_REASON_WRONG_CLUSTER && w.app.NamedCluster().ID == "")
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/platform/sleep"
 )
 
 const (
@@ -33,7 +34,7 @@ func AwaitCluster(ctx context.Context, c *client.Client) error {
 		if err := c.Ping(ctx); err == nil || ctx.Err() == nil && !errors.Is(err, client.ErrUnavailable) {
 			return err
 		}
-		if Sleep(ctx, pingInterval) != nil {
+		if !sleep.For(ctx, pingInterval) {
 			return client.ErrUnavailable
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/display"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/rpc/retry"
 	"coordd.dev/internal/rpc/rpcerror"
 )
@@ -45,13 +46,13 @@ func (r *Retrier) Retry(ctx context.Context, log io.Writer, action string, err e
 	}
 	switch {
 	case IsOutage(err):
-	case r.backoff == 0 && ReasonOf(AsFailure(err).Err) == coordv1.Reason_REASON_UNAUTHENTICATED: // expected during a token rotation
+	case r.backoff == 0 && rpcerror.ReasonOf(AsFailure(err).Err) == coordv1.Reason_REASON_UNAUTHENTICATED: // expected during a token rotation
 	// Always print an unknown outcome, because it means that an element might have been lost.
 	case errors.Is(classify(err), client.ErrUnknown), r.call.ShouldLog():
 		printRetry(log, action, err)
 	}
 	r.backoff = min(max(2*r.backoff, minRetryBackoff), maxRetryBackoff)
-	return Sleep(ctx, r.backoff) == nil
+	return sleep.For(ctx, r.backoff)
 }
 
 // IsOutage reports whether err means that the cluster was unavailable or did not respond in time.

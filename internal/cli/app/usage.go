@@ -27,14 +27,6 @@ func UsageError(cmd *cobra.Command, reason string) *Failure {
 	return f
 }
 
-// WithUsageCode sets f's exit code to [ExitUsage]. Use it when a subcommand that normally runs a child
-// process is invoked without one, as in "sem --resize". Such subcommands otherwise avoid ExitUsage,
-// because it could be mistaken for the child's exit code (see [RunsCommand]).
-func WithUsageCode(f *Failure) *Failure {
-	f.Code = ExitUsage
-	return f
-}
-
 // UnknownCommand is the Args function of commands that only have subcommands.
 func UnknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {

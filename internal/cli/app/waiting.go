@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/display"
+	"coordd.dev/internal/platform/sleep"
 )
 
 const (
@@ -56,21 +57,11 @@ func runAfterSteps(n int, step time.Duration, f func()) (stop func()) {
 	go func() {
 		defer close(done)
 		for range n {
-			if Sleep(ctx, step) != nil {
+			if !sleep.For(ctx, step) {
 				return
 			}
 		}
 		f()
 	}()
 	return func() { cancel(); <-done }
-}
-
-// Sleep waits for d. If ctx is cancelled first, it returns ctx.Err().
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

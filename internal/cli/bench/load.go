@@ -10,6 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/platform/sleep"
 )
 
 // A locker is one goroutine's handle to a lock.
@@ -173,10 +174,7 @@ func (l *workload) loop(load context.Context, i int) {
 		took, err := l.pass(calls, i)
 		tally.add(took, err)
 		if err != nil {
-			select {
-			case <-load.Done():
-			case <-time.After(errorPause):
-			}
+			sleep.For(load, errorPause)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 const (
@@ -193,11 +194,11 @@ func (d *driver) call(ctx context.Context, p *part, token string, progress *app.
 		}
 		out, err := p.call(calling, coordv1.NewUsageServiceClient(conn), token)
 		step = out.GetProgress()
-		d.answered = d.answered || err == nil || app.ReasonOf(err) == coordv1.Reason_REASON_NO_LEADER
+		d.answered = d.answered || err == nil || rpcerror.ReasonOf(err) == coordv1.Reason_REASON_NO_LEADER
 		d.done.AtLeast = d.done.AtLeast || token != "" && err != nil // even a rejected call may have committed some steps
 		return err
 	}, func(f *app.Failure) bool {
-		retry := d.answered && (f.IsOutage() || app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNKNOWN_OUTCOME)
+		retry := d.answered && (f.IsOutage() || rpcerror.ReasonOf(f.Err) == coordv1.Reason_REASON_UNKNOWN_OUTCOME)
 		if retry {
 			progress.Show("waiting for a leader")
 		}

@@ -14,6 +14,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/display"
+	"coordd.dev/internal/platform/sleep"
 )
 
 const (
@@ -158,7 +159,7 @@ func (s *sender) sendChunk(ctx context.Context, values [][]byte) error {
 		// If there is an outage, wait for it to end. Interrupting now would leave the in-flight values with an
 		// unknown outcome.
 		for s.client.Ping(chunkCtx) != nil {
-			if app.Sleep(chunkCtx, chunkTime) != nil {
+			if !sleep.For(chunkCtx, chunkTime) {
 				return
 			}
 		}

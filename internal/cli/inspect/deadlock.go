@@ -11,6 +11,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // The wait graph contains only the dependencies that calls declare, and the cluster rejects calls that
@@ -34,7 +35,7 @@ func fetchContention(ctx context.Context, n *app.Nodes, action string, kind coor
 	_ = n.Call(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		for _, scope := range scopes {
 			r, err := coordv1.NewOverviewServiceClient(conn).GetContention(ctx, scope)
-			if app.ReasonOf(err) == coordv1.Reason_REASON_FORBIDDEN {
+			if rpcerror.ReasonOf(err) == coordv1.Reason_REASON_FORBIDDEN {
 				continue
 			}
 			found := contention{r}

@@ -16,6 +16,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/cleanup"
 	"coordd.dev/internal/display"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 func sessionCommand(a *app.App) *cobra.Command {
@@ -136,7 +137,7 @@ func fetchSessions(ctx context.Context, a *app.App, action, principal string) (l
 		list = new(coordv1.ListSessionsResponse)
 		for req := (&coordv1.ListSessionsRequest{PageSize: 10_000, Principal: principal, Own: own}); ; {
 			page, err := coordv1.NewSessionServiceClient(conn).ListSessions(ctx, req)
-			if app.ReasonOf(err) == coordv1.Reason_REASON_FORBIDDEN && principal == "" && !own {
+			if rpcerror.ReasonOf(err) == coordv1.Reason_REASON_FORBIDDEN && principal == "" && !own {
 				req.Own, own = true, true
 				continue
 			}

@@ -14,6 +14,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/display"
 	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 const unlockHelp = `Revoke a client's hold on a lock. Specify KIND to revoke semaphore permits, an election's
@@ -169,7 +170,7 @@ func (u *unlocker) notef(format string, args ...any) {
 func (u *unlocker) fetchHolders(ctx context.Context) (holders []*coordv1.Party, err error) {
 	err = u.nodes.Call(ctx, u.action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewInspectServiceClient(conn).DescribeObject(ctx, &coordv1.DescribeObjectRequest{Kind: u.kind, Name: u.name})
-		if holders = r.GetDescription().GetHolders(); app.ReasonOf(err) == coordv1.Reason_REASON_NOT_FOUND {
+		if holders = r.GetDescription().GetHolders(); rpcerror.ReasonOf(err) == coordv1.Reason_REASON_NOT_FOUND {
 			return nil
 		}
 		return err
@@ -241,7 +242,7 @@ func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 	switch {
 	case !ok:
 		return err
-	case app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNFIT && !display.HasLease(p) && !u.now:
+	case rpcerror.ReasonOf(f.Err) == coordv1.Reason_REASON_UNFIT && !display.HasLease(p) && !u.now:
 		f.Hint = "end it immediately with --now"
 	case f.Code == app.ExitNotFound && !f.MaybeDone:
 		f.Reason, f.Hint = "the hold of "+display.Party(p)+" has just ended, so nothing was revoked", ""

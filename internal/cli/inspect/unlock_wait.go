@@ -9,6 +9,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/display"
+	"coordd.dev/internal/platform/sleep"
 )
 
 const (
@@ -54,7 +55,7 @@ func (u *unlocker) awaitEnd(ctx context.Context, p *coordv1.Party, within time.D
 		if u.limited {
 			pause = min(pause, time.Duration(u.wait)-waited)
 		}
-		_ = app.Sleep(ctx, pause) // the next iteration handles a cancellation
+		sleep.For(ctx, pause) // the next iteration handles a cancellation
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/display"
 	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/rpc/retry"
 )
 
@@ -63,7 +64,10 @@ func (r *cronReplica) run(ctx context.Context) error {
 				return r.fatal(err)
 			}
 			r.reportTrouble(err)
-			_ = r.untilSignal(ctx, 0, func(ctx context.Context) error { return app.Sleep(ctx, cronRetryPause) })
+			_ = r.untilSignal(ctx, 0, func(ctx context.Context) error {
+				sleep.For(ctx, cronRetryPause)
+				return nil
+			})
 		}
 	}
 	return nil
@@ -143,8 +147,8 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 		}
 		// Sleep in short steps, because timers do not account for clock adjustments or a suspended machine.
 		for tick := s.Next(now); s.Next(now).Equal(tick); now = wallClock() {
-			if err := app.Sleep(ctx, min(tick.Sub(now), process.SuspendCheckInterval)); err != nil {
-				return err
+			if !sleep.For(ctx, min(tick.Sub(now), process.SuspendCheckInterval)) {
+				return ctx.Err()
 			}
 		}
 	}
@@ -250,7 +254,7 @@ func (r *cronReplica) reportOverrun(ctx context.Context) (stop func()) {
 	var reporting sync.WaitGroup
 	reporting.Go(func() {
 		s, began := r.rules.schedule, time.Now()
-		for tick := s.Next(wallClock()); app.Sleep(ctx, time.Until(tick)) == nil; tick = s.Next(wallClock()) {
+		for tick := s.Next(wallClock()); sleep.For(ctx, time.Until(tick)); tick = s.Next(wallClock()) {
 			if r.overrunLog.ShouldLog() {
 				r.reportf("%s is still running after %s, so tick %s is missed; use --max-run to limit a run",
 					display.Quote(r.argv[0]), display.Duration(time.Since(began)), s.Format(tick))

@@ -14,8 +14,8 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/schedule"
+	"coordd.dev/internal/platform/sleep"
 )
 
 func hourlyRules() cronRules {
@@ -62,7 +62,10 @@ func TestCronWaitEndsWithTermOnly(t *testing.T) {
 		for sig, want := range map[os.Signal]error{syscall.SIGUSR1: nil, syscall.SIGTERM: context.Canceled} {
 			r := &cronReplica{runner: &runner{signals: make(chan os.Signal, 1)}}
 			r.signals <- sig
-			err := r.untilSignal(t.Context(), 0, func(ctx context.Context) error { return app.Sleep(ctx, time.Hour) })
+			err := r.untilSignal(t.Context(), 0, func(ctx context.Context) error {
+				sleep.For(ctx, time.Hour)
+				return ctx.Err()
+			})
 			if !errors.Is(err, want) || r.stopping != (want != nil) || len(r.signals) > 0 {
 				t.Errorf("%v: the wait returned %v, want %v; stopping: %v", sig, err, want, r.stopping)
 			}

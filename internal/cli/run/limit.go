@@ -89,7 +89,7 @@ func limitCommand(a *app.App) *cobra.Command {
 			return missingDashes(cmd) // the flag probably belongs to the command
 		}
 		if slices.Contains(a.Args, "--set") || slices.Contains(a.Args, "--adjust") {
-			return app.WithUsageCode(app.FlagError(cmd, err))
+			return app.FlagError(cmd, err).WithCode(app.ExitUsage)
 		}
 		return app.FlagError(cmd, err)
 	})

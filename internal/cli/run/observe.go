@@ -60,9 +60,9 @@ func plainFlagErrors(a *app.App, cmd *cobra.Command, modes ...string) {
 }
 
 // plainUsageError is like app.UsageError, but always uses the ordinary exit code for usage errors. It is for
-// modes such as --observe, which run no command.
+// modes such as --observe, which run no command whose exit code could be mistaken for it.
 func plainUsageError(cmd *cobra.Command, reason string) *app.Failure {
-	return app.WithUsageCode(app.UsageError(cmd, reason))
+	return app.UsageError(cmd, reason).WithCode(app.ExitUsage)
 }
 
 // An observer implements --observe.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/platform/sleep"
 )
 
 var (
@@ -86,7 +86,7 @@ func (h *onceHold) Err() error {
 		if s := h.client.Session(); s.ID == h.session && time.Now().Before(s.Deadline) {
 			return nil
 		}
-		_ = app.Sleep(h.ctx, lossCheckInterval) // wait for the client to detect the loss too
+		sleep.For(h.ctx, lossCheckInterval) // wait for the client to detect the loss too
 	}
 	return context.Cause(h.ctx)
 }

@@ -126,16 +126,16 @@ func (h permitHold) passTo(cmd *process.Command) {
 func resizeSemaphore(a *app.App, cmd *cobra.Command, args []string, limit int64) error {
 	for _, name := range []string{"limit", "count", "group", "idle-timeout", "nonblock", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run", "grace"} {
 		if cmd.Flags().Changed(name) {
-			return app.WithUsageCode(app.UsageError(cmd, "--"+name+" cannot be combined with --resize, which runs no command"))
+			return plainUsageError(cmd, "--"+name+" cannot be combined with --resize, which runs no command")
 		}
 	}
 	switch {
 	case cmd.ArgsLenAtDash() >= 0:
-		return app.WithUsageCode(app.UsageError(cmd, "--resize runs no command: omit -- and everything after it"))
+		return plainUsageError(cmd, "--resize runs no command: omit -- and everything after it")
 	case len(args) != 1 || args[0] == "":
-		return app.WithUsageCode(app.UsageError(cmd, "expected one NAME"))
+		return plainUsageError(cmd, "expected one NAME")
 	case limit < 1:
-		return app.WithUsageCode(app.UsageError(cmd, "--resize must be at least 1"))
+		return plainUsageError(cmd, "--resize must be at least 1")
 	}
 	action := "sem --resize " + display.Quote(args[0])
 	return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {

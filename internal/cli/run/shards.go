@@ -132,7 +132,7 @@ func printShardOf(a *app.App, cmd *cobra.Command, args []string, key string, cou
 		}
 	}
 	if fail := checkShardCount(cmd, count); fail != nil {
-		return app.WithUsageCode(fail)
+		return fail.WithCode(app.ExitUsage)
 	}
 	return a.PrintText(strconv.Itoa(core.ShardOf(key, count)) + "\n")
 }

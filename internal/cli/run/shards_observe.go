@@ -15,6 +15,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/display"
+	"coordd.dev/internal/platform/sleep"
 )
 
 // Bounds on the interval between reads of a set. The minimum lets one read cover all the changes of a handover. The
@@ -43,7 +44,7 @@ func (o *observer) printShards(ctx context.Context) error {
 	defer nodes.Close()
 	s := &shardObserver{observer: o, nodes: nodes}
 	var retrier app.Retrier
-	for outages := 0; ctx.Err() == nil; _ = app.Sleep(ctx, app.QuietPeriod) {
+	for outages := 0; ctx.Err() == nil; sleep.For(ctx, app.QuietPeriod) {
 		err := nodes.FollowRestore(ctx, s.title(), s.show(ctx))
 		if err == nil {
 			retrier.Succeeded()
@@ -89,7 +90,7 @@ func (s *shardObserver) follow(ctx context.Context, try *app.Attempt) error {
 		case <-watching.Done():
 			return nil
 		case <-changed:
-			_ = app.Sleep(ctx, minReadPause) // show fails if ctx is cancelled
+			sleep.For(ctx, minReadPause) // show fails if ctx is cancelled
 		case <-time.After(maxReadPause):
 		}
 		if err := s.show(ctx); err != nil {

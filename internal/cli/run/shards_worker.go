@@ -15,6 +15,7 @@ import (
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/display"
 	"coordd.dev/internal/display/shell"
+	"coordd.dev/internal/platform/sleep"
 )
 
 // restartPause is the delay before a command is restarted after a loss, if the client still owns its shard.
@@ -75,7 +76,7 @@ func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Comma
 		// its new deadline too late, because it then kills the job even though the shard is not lost.
 		for ctx.Err() == nil {
 			w.runShard(ctx, shard, term, *cmd)
-			_ = app.Sleep(ctx, restartPause)
+			sleep.For(ctx, restartPause)
 		}
 		return nil
 	})
