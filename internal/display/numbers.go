@@ -68,6 +68,22 @@ func Plural(n int, noun string) string {
 	}
 }
 
+// Counted is like [Plural], but separates thousands, as in "9,997 calls".
+func Counted(n int64, noun string) string {
+	if n < 2 {
+		return Plural(int(n), noun)
+	}
+	return Count(n) + " " + noun + "s"
+}
+
+// IsAre returns "is" if n is 1, and "are" otherwise.
+func IsAre[N int | int64](n N) string {
+	if n == 1 {
+		return "is"
+	}
+	return "are"
+}
+
 // Rate formats a per-second rate in a form that coordctl accepts, using whole numbers if possible.
 func Rate(perSecond float64) string {
 	switch {

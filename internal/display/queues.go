@@ -109,9 +109,9 @@ func busyFinding(q *coordv1.QueueStatus, ready int64) QueueFinding {
 func deadLetterFinding(q *coordv1.QueueStatus) QueueFinding {
 	f := QueueFinding{Problem: DeadLetters, Severity: Warning, Advice: "Read the failure reasons, fix the cause, and then redrive the dead letters."}
 	if n := max(q.GetDeadLetters(), q.GetSetAside()); n == 0 {
-		f.Text = fmt.Sprintf("This channel holds %s from other channels.", count(q.GetReceivedDeadLetters(), "dead letter"))
+		f.Text = fmt.Sprintf("This channel holds %s from other channels.", Counted(q.GetReceivedDeadLetters(), "dead letter"))
 	} else {
-		f.Text = fmt.Sprintf("The channel has %s, which %s no longer retried.", count(n, "dead letter"), isOrAre(n))
+		f.Text = fmt.Sprintf("The channel has %s, which %s no longer retried.", Counted(n, "dead letter"), IsAre(n))
 	}
 	if n := q.GetSetAside(); n > 0 {
 		f.Text += fmt.Sprintf(" %s still taking up space here, because the dead-letter channel is full, is closed or has another codec.", countIs(n, "dead letter"))
@@ -181,21 +181,6 @@ func finishedWithin(q *coordv1.QueueStatus, d time.Duration) bool {
 	return q.GetLastFinished() != nil && q.GetLastFinished().AsDuration() < d
 }
 
-// count is like Plural for a positive number that may be large.
-func count(n int64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return Count(n) + " " + noun + "s"
-}
-
-func countIs(n int64, noun string) string { return count(n, noun) + " " + isOrAre(n) }
+func countIs(n int64, noun string) string { return Counted(n, noun) + " " + IsAre(n) }
 
 func jobsAre(n int64) string { return countIs(n, "job") }
-
-func isOrAre(n int64) string {
-	if n == 1 {
-		return "is"
-	}
-	return "are"
-}

@@ -59,17 +59,17 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	switch {
 	case ready == 0 && voters > 0 && answering < voters/2+1:
 		result.State = stateDown
-		result.Summary = fmt.Sprintf("the cluster needs %d of its %s, but %d %s responding", voters/2+1, display.Plural(voters, "voter"), answering, app.IsAre(answering))
+		result.Summary = fmt.Sprintf("the cluster needs %d of its %s, but %d %s responding", voters/2+1, display.Plural(voters, "voter"), answering, display.IsAre(answering))
 		result.Problems = append(result.Problems, `member replace needs a majority: if most nodes have lost their data, see "Recover from quorum loss" in docs/recovery.md`)
 	case ready == 0:
 		result.State, result.Summary = stateDown, "no node is ready"
 	case degraded:
-		result.State, result.Summary = stateDegraded, count+" "+app.IsAre(ready)+" ready"+leads(leader)
+		result.State, result.Summary = stateDegraded, count+" "+display.IsAre(ready)+" ready"+leads(leader)
 		if voters > 1 && spare <= 0 {
 			result.Summary += "; if one more node fails, the cluster stops"
 		}
 	default:
-		result.State, result.Summary = stateOK, count+" "+app.IsAre(ready)+" ready"+leads(leader)
+		result.State, result.Summary = stateOK, count+" "+display.IsAre(ready)+" ready"+leads(leader)
 	}
 	return result
 }

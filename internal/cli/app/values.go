@@ -47,11 +47,3 @@ type DeadLetterJSON struct {
 
 // ReasonText formats a dead letter's failure reason as one line, sanitized for terminal output.
 func ReasonText(reason string) string { return cmp.Or(display.OneLine(reason), "no reason was given") }
-
-// IsAre returns "is" if n is 1, and "are" otherwise.
-func IsAre(n int) string {
-	if n == 1 {
-		return "is"
-	}
-	return "are"
-}

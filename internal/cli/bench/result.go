@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -43,9 +44,7 @@ func (t *latencyTally) add(took time.Duration, err error) {
 	default:
 		t.failed++
 	}
-	if t.first == nil {
-		t.first = err
-	}
+	t.first = cmp.Or(t.first, err)
 }
 
 // ended returns the total number of cycles, and the number that succeeded.
@@ -65,9 +64,7 @@ func (t *latencyTally) merge(other *latencyTally) {
 	t.passes += other.passes
 	t.failed += other.failed
 	t.unknown += other.unknown
-	if t.first == nil {
-		t.first = other.first
-	}
+	t.first = cmp.Or(t.first, other.first)
 }
 
 // percentile returns the latency at the given quantile, which is expressed in thousandths.

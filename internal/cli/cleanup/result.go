@@ -39,7 +39,7 @@ func (d *driver) planText() string {
 		if n == 0 || len(lines) == maxPlanLines {
 			continue
 		}
-		line := "would " + d.verb + " " + count(n, p.noun) + " " + p.scope
+		line := "would " + d.verb + " " + display.Counted(n, p.noun) + " " + p.scope
 		if names := p.plan.GetExamples(); len(names) > maxExamples {
 			line += ", such as " + strings.Join(display.QuoteAll(names[:maxExamples]), ", ")
 		} else if len(names) > 0 {
@@ -48,7 +48,7 @@ func (d *driver) planText() string {
 		lines, rest = append(lines, line), rest-n
 	}
 	if rest > 0 {
-		lines = append(lines, "would "+d.verb+" "+count(rest, "more "+d.noun)+", "+display.Count(d.planned.Removed)+" in all")
+		lines = append(lines, "would "+d.verb+" "+display.Counted(rest, "more "+d.noun)+", "+display.Count(d.planned.Removed)+" in all")
 	}
 	if d.planned.Left > 0 {
 		lines = append(lines, d.leftText("would leave", "would revoke", d.planned.Left))
@@ -60,7 +60,7 @@ func (d *driver) planText() string {
 }
 
 func (d *driver) doneText() string {
-	text := d.past + " " + count(d.done.Removed, d.noun)
+	text := d.past + " " + display.Counted(d.done.Removed, d.noun)
 	if d.done.AtLeast {
 		text += ", and possibly more in a request that got no response"
 	}
@@ -80,13 +80,5 @@ func (d *driver) leftText(unchanged, changed string, n int64) string {
 	if d.changesLeft {
 		verb = changed
 	}
-	return verb + " " + count(n, d.noun) + " " + d.whyLeft
-}
-
-// count is like display.Plural, but formats large numbers with display.Count.
-func count(n int64, noun string) string {
-	if n < 2 {
-		return display.Plural(int(n), noun)
-	}
-	return display.Count(n) + " " + noun + "s"
+	return verb + " " + display.Counted(n, d.noun) + " " + d.whyLeft
 }

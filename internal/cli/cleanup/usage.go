@@ -139,7 +139,7 @@ func (u *usageJSON) write(t *app.Table, prefix string) {
 		writeResources(t, c.Resources, display.Sanitize(c.Name))
 	}
 	if u.MoreClients > 0 {
-		t.Row("and " + count(u.MoreClients, "smaller client") + "; select one with --principal or --host")
+		t.Row("and " + display.Counted(u.MoreClients, "smaller client") + "; select one with --principal or --host")
 	}
 	if len(u.Prefixes) > 0 {
 		t.Row("\nPREFIX", "RESOURCE", "USED", "CLUSTER LIMIT", "USE%")

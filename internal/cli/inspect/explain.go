@@ -3,7 +3,6 @@ package inspect
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -115,7 +114,7 @@ func (e *explainer) run(ctx context.Context, session, watch bool) (err error) {
 // display returns the current output for "explain -w". It works even if the object does not exist yet.
 func (e *explainer) display(ctx context.Context, revision uint64) (rendering, error) {
 	x, err := e.find(ctx, false)
-	if fail, ok := errors.AsType[*app.Failure](err); ok && fail.Code == app.ExitNotFound {
+	if isNotFound(err) {
 		x, err = e.explainFree(e.resources[0], nil), nil
 	}
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/display"
 )
 
@@ -20,9 +19,7 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, waits *coordv1.Get
 	for _, w := range r.GetExpectedWaits() {
 		x.Waits = append(x.Waits, formatMillis(w.AsDuration()))
 	}
-	if w := r.GetExpectedWaitOfNext(); w != nil {
-		x.Next = formatMillis(w.AsDuration())
-	}
+	x.Next = formatOptional(r.GetExpectedWaitOfNext())
 	if d.GetKind() == coordv1.Kind_KIND_LIMITER {
 		x.explainLimiter(r)
 		return x
@@ -224,7 +221,7 @@ func (x *explanation) addFirstWaiter(n int, toDo string, first *coordv1.Party, w
 	x.addf("%s waiting%s%s %s, which has waited %s%s.", clientsAre(n), toDo, separator, display.Party(first), display.Duration(first.GetFor().AsDuration()), what)
 }
 
-func clientsAre(n int) string { return display.Plural(n, "client") + " " + app.IsAre(n) }
+func clientsAre(n int) string { return display.Plural(n, "client") + " " + display.IsAre(n) }
 
 // addForecast estimates the wait times from recent holds.
 func (x *explanation) addForecast(r *coordv1.ExplainObjectResponse) {

@@ -343,13 +343,10 @@ func holderText(a *app.App, h *coordv1.Party, n int64) string {
 		s += ", gone"
 	}
 	switch {
-	case n >= maxCountedHolders:
-		s += ", " + strconv.Itoa(maxCountedHolders-1) + " or more others"
+	case n >= display.MaxHolders:
+		s += ", " + strconv.Itoa(display.MaxHolders-1) + " or more others"
 	case n > 1:
 		s += " and " + strconv.FormatInt(n-1, 10) + " more"
 	}
 	return s
 }
-
-// maxCountedHolders is the number at which a node stops counting an object's holders in a listing.
-const maxCountedHolders = 100

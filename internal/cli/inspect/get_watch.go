@@ -149,12 +149,8 @@ func newChangeJSON(c *coordv1.ObjectChange) changeJSON {
 		Token:     formatNonZero(c.GetToken()),
 		Shared:    c.GetShared(),
 		Count:     c.GetCount(),
-	}
-	if c.GetWaited() != nil {
-		v.Waited = formatMillis(c.GetWaited().AsDuration())
-	}
-	if c.GetHeld() != nil {
-		v.Held = formatMillis(c.GetHeld().AsDuration())
+		Waited:    formatOptional(c.GetWaited()),
+		Held:      formatOptional(c.GetHeld()),
 	}
 	if t := c.GetType(); t == coordv1.ChangeType_CHANGE_TYPE_STORED || t == coordv1.ChangeType_CHANGE_TYPE_DELETED {
 		v.Key, v.Data = new(string(c.GetKey())), new(app.NewBytesJSON(c.GetData()))

@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -75,7 +74,7 @@ func (u *unlocker) findHold(ctx context.Context, hold *coordv1.Party) (*coordv1.
 		return nil, nil // the hold has ended
 	}
 	_, err = u.revoke(ctx, hold) // the list may be truncated; revoking is idempotent, and reveals whether the hold exists
-	if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
+	if isNotFound(err) {
 		return nil, nil
 	}
 	return hold, err

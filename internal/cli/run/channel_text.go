@@ -11,7 +11,7 @@ import (
 // NothingReadyText says why a channel has nothing to receive.
 func NothingReadyText(d *client.Description) string {
 	if n := int(d.Delayed); n > 0 {
-		return display.Plural(n, "element") + " " + app.IsAre(n) + " delayed, and the next is due in " + display.Duration(d.DueIn)
+		return display.Plural(n, "element") + " " + display.IsAre(n) + " delayed, and the next is due in " + display.Duration(d.DueIn)
 	}
 	return EmptyChannelText(int(d.Unacked))
 }
@@ -21,7 +21,7 @@ func EmptyChannelText(unacked int) string {
 	if unacked == 0 {
 		return "the channel is empty"
 	}
-	return "the channel is empty, but " + display.Plural(unacked, "element") + " " + app.IsAre(unacked) + " not acknowledged yet"
+	return "the channel is empty, but " + display.Plural(unacked, "element") + " " + display.IsAre(unacked) + " not acknowledged yet"
 }
 
 func channelWording(name string) wording {

@@ -117,7 +117,7 @@ func clusterText(s *coordv1.StatusResponse) string {
 
 func countsText(s *coordv1.StatusResponse) string {
 	c := s.GetCounts()
-	return capitalize(joinWords(plural(c.GetSessions(), "session"), plural(c.GetHolds(), "hold"), display.Count(c.GetWaiters())+" waiting"))
+	return capitalize(joinWords(display.Counted(c.GetSessions(), "session"), display.Counted(c.GetHolds(), "hold"), display.Count(c.GetWaiters())+" waiting"))
 }
 
 // notice returns a warning that explains why the data may be stale, or "" if the data is current.

@@ -1,7 +1,6 @@
 package top
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -235,12 +234,4 @@ func count(n int64) string {
 		return "-"
 	}
 	return display.Count(n)
-}
-
-// plural is like display.Plural, but adds thousands separators.
-func plural(n int64, noun string) string {
-	if n < 2 {
-		return display.Plural(int(n), noun)
-	}
-	return fmt.Sprintf("%s %ss", display.Count(n), noun)
 }

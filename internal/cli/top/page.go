@@ -125,7 +125,7 @@ func (p *page) addList(columns []column, rows []tableRow) {
 
 // listTitle returns the title of a list, which shows its length, its filters and the range of rows on this page.
 func listTitle(q query, noun string, shown int, total int64) string {
-	s := plural(total, noun)
+	s := display.Counted(total, noun)
 	if q.prefix != "" && q.view != viewSessions {
 		s += " in " + quote(q.prefix+"*")
 	}

@@ -41,7 +41,7 @@ func (q *question) name() string {
 	case verbRelease:
 		return "release " + objectName(s.kind, s.name)
 	default:
-		return "send " + plural(s.deadLetters, "dead letter") + " back to " + objectName(s.kind, s.name)
+		return "send " + display.Counted(s.deadLetters, "dead letter") + " back to " + objectName(s.kind, s.name)
 	}
 }
 
@@ -124,7 +124,7 @@ func (q *question) carryOut(ctx context.Context, cluster Cluster) outcome {
 	case verbRedrive:
 		var moved int64
 		moved, err = cluster.Redrive(ctx, q.subject.name, q.subject.deadLetter, q.subject.deadLetters)
-		done = when(err == nil || moved > 0, capitalize(plural(moved, "dead letter"))+" sent back to "+quote(q.subject.name)+".")
+		done = when(err == nil || moved > 0, capitalize(display.Counted(moved, "dead letter"))+" sent back to "+quote(q.subject.name)+".")
 	}
 	switch {
 	case err == nil:
@@ -167,6 +167,6 @@ func (q *question) release(ctx context.Context, cluster Cluster) (string, error)
 		ends = " ends within " + duration(r.GetEndsWithin()) + "."
 	}
 	return "The hold on " + objectName(s.kind, s.name) + ends +
-		when(r.GetOtherObjects() > 0, " That includes "+plural(r.GetOtherObjects(), "other object")+" acquired in the same call.") +
+		when(r.GetOtherObjects() > 0, " That includes "+display.Counted(r.GetOtherObjects(), "other object")+" acquired in the same call.") +
 		when(r.GetSessionRevoked(), " Its whole session is revoked."), nil
 }

@@ -95,7 +95,7 @@ func (p *page) objectList(s *snapshot, noun string, columns []column, cells func
 	}
 	p.print(stylePlain, title)
 	if n := s.contention.GetCycles(); n > 0 {
-		p.print(styleDanger, fmt.Sprintf("DEADLOCK: %s found; to see which hold to release, press %d (%s)", plural(n, "cycle"), viewWaits, viewWaits))
+		p.print(styleDanger, fmt.Sprintf("DEADLOCK: %s found; to see which hold to release, press %d (%s)", display.Counted(n, "cycle"), viewWaits, viewWaits))
 	}
 	var rows []tableRow
 	for _, f := range found {
@@ -200,7 +200,7 @@ func (p *page) members(s *snapshot) {
 		problems = append(problems, display.NodeWarnings(memberName(m), h.GetDetails())...)
 		rows = append(rows, tableRow{cells: []string{memberName(m), role, health, lag, applied, cmp.Or(m.GetClientAddress(), "-"), m.GetPeerAddress()}, style: st})
 	}
-	p.print(stylePlain, capitalize(plural(int64(len(rows)), "member"))+"; lag is measured in log entries")
+	p.print(stylePlain, capitalize(display.Counted(int64(len(rows)), "member"))+"; lag is measured in log entries")
 	p.addTable([]column{
 		{title: "NAME", name: true},
 		{title: "ROLE"},

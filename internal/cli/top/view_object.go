@@ -31,7 +31,7 @@ func (p *page) object(s *snapshot) {
 	}
 	if t := x.GetHoldTimes(); t != nil {
 		p.print(stylePlain, fmt.Sprintf("%s times: median %s, 90%% within %s, longest %s (%s)",
-			capitalize(hold), duration(t.GetMedian()), duration(t.GetP90()), duration(t.GetLongest()), plural(t.GetCount(), hold)))
+			capitalize(hold), duration(t.GetMedian()), duration(t.GetP90()), duration(t.GetLongest()), display.Counted(t.GetCount(), hold)))
 	}
 	if next := x.GetExpectedWaitOfNext(); next != nil {
 		p.print(stylePlain, "A new call would wait "+display.Approximately(next.AsDuration())+".")
@@ -151,7 +151,7 @@ func (p *page) deadLetters(o *coordv1.GetObjectResponse) {
 		return
 	}
 	first := o.GetFirstDeadLetters()
-	p.heading(plural(o.GetDeadLetters(), "dead letter") + " in " + quote(p.about.deadLetter) + rangeText(query{}, len(first), o.GetDeadLetters()))
+	p.heading(display.Counted(o.GetDeadLetters(), "dead letter") + " in " + quote(p.about.deadLetter) + rangeText(query{}, len(first), o.GetDeadLetters()))
 	var rows []tableRow
 	for i, l := range first {
 		rows = append(rows, tableRow{[]string{count(l.GetAttempts()), cmp.Or(display.OneLine(l.GetReason()), "-")}, stylePlain, p.partSubject(fmt.Sprint("dead ", i), 0, "")})

@@ -75,7 +75,7 @@ func (p *page) sessionDetails(x *coordv1.Session) {
 	if x.GetTtl().AsDuration() > 0 {
 		lease = duration(x.GetRemaining()) + " left on a lease of " + duration(x.GetTtl())
 	}
-	p.print(stylePlain, capitalize(joinWords(plural(x.GetHolds(), "hold"), plural(x.GetWaits(), "waiting call"), lease)))
+	p.print(stylePlain, capitalize(joinWords(display.Counted(x.GetHolds(), "hold"), display.Counted(x.GetWaits(), "waiting call"), lease)))
 	if x.GetRevoked() {
 		p.print(styleWarning, "The session is revoked and lasts only until its lease expires.")
 	}
@@ -117,7 +117,7 @@ const maxObjectsInQuestion = 5
 func sessionSummary(s *snapshot) []string {
 	var lines []string
 	if x := s.foundSession(); x != nil {
-		lines = append(lines, fmt.Sprintf("It currently has %s and %s.", plural(x.GetHolds(), "hold"), plural(x.GetWaits(), "waiting call")))
+		lines = append(lines, fmt.Sprintf("It currently has %s and %s.", display.Counted(x.GetHolds(), "hold"), display.Counted(x.GetWaits(), "waiting call")))
 	} else {
 		lines = append(lines, "It may have holds and waiting calls that you cannot see.")
 	}
@@ -126,7 +126,7 @@ func sessionSummary(s *snapshot) []string {
 		lines = append(lines, "  "+display.Role(f)+" "+display.FoundKind(f)+" "+quote(o.GetName()))
 	}
 	if more := s.objects.GetTotal() - int64(len(s.objects.GetObjects())); more > 0 {
-		lines = append(lines, "  and "+plural(more, "more object"))
+		lines = append(lines, "  and "+display.Counted(more, "more object"))
 	}
 	return lines
 }

@@ -34,7 +34,7 @@ func (p *page) waits(s *snapshot) {
 		st = styleDanger
 	}
 	p.print(st, joinWords(listTitle(s.query, "contended object", len(g.contended), c.GetContended()),
-		plural(c.GetCycles(), "cycle"), plural(int64(len(c.GetRefused())), "prevented deadlock")))
+		display.Counted(c.GetCycles(), "cycle"), display.Counted(int64(len(c.GetRefused())), "prevented deadlock")))
 	if c.GetCut() {
 		p.print(styleWarning, "There are too many waiting calls to check, so some cycles may not be shown.")
 	}
@@ -147,7 +147,7 @@ func (p *page) refusedDeadlock(n int, r *coordv1.RefusedDeadlock) {
 		p.item(stylePlain, &subject{id: fmt.Sprint("refused ", n, i), opens: viewObject, kind: wants.GetKind(), name: wants.GetName()},
 			text+when(wants.GetSite() != "", " at "+wants.GetSite()))
 		if w.GetSkipped() > 0 {
-			p.print(stylePlain, "  ("+plural(w.GetSkipped(), "more call")+")")
+			p.print(stylePlain, "  ("+display.Counted(w.GetSkipped(), "more call")+")")
 		}
 	}
 }

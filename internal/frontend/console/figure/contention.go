@@ -72,7 +72,7 @@ func (p *part) Subject() string {
 	case 2:
 		return first + " and " + shorten(p.Objects[1].Title, nameSize, maxWidth)
 	default:
-		return first + " and " + counted(int64(n-1), "other object")
+		return first + " and " + display.Counted(int64(n-1), "other object")
 	}
 }
 
@@ -178,9 +178,9 @@ func (o *contended) addOmitted() {
 		}
 	}
 	omitted := func(n, all int64, noun string) *node {
-		name, title := "and "+display.Count(n)+" more", counted(n, "more "+noun)
+		name, title := "and "+display.Count(n)+" more", display.Counted(n, "more "+noun)
 		if n == all {
-			name, title = counted(n, noun), counted(n, noun)
+			name, title = display.Counted(n, noun), display.Counted(n, noun)
 		}
 		more := newNode(omittedShape, name, "", title, o.Link)
 		more.width = 140 // The width is fixed, so that a changing count does not move other nodes.

@@ -61,7 +61,7 @@ func refusedCycle(waits []*coordv1.CycleWait, links Links) (*graph, []cycleWait)
 			add(client, &edge{Verb: "waited for", Site: s.Wants.Site})
 		}
 		if w.GetSkipped() > 0 {
-			s.Skipped = counted(w.GetSkipped(), "more call")
+			s.Skipped = display.Counted(w.GetSkipped(), "more call")
 			add(s.Wants.node, &edge{Verb: "blocked by"})
 			add(newNode(omittedShape, s.Skipped, "", s.Skipped, ""), &edge{Verb: "waited for"})
 			add(newNode(omittedShape, "other objects", "", "other objects", ""), &edge{Verb: "blocked by"})

@@ -108,11 +108,3 @@ func ago(d time.Duration) string {
 	}
 	return duration(d) + " ago"
 }
-
-// counted formats a count with its noun, such as "1 call" or "9,997 calls".
-func counted(n int64, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return display.Count(n) + " " + noun
-}

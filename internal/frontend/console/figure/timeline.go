@@ -139,7 +139,7 @@ func limitLanes(lanes []*lane) []*lane {
 	own := len(lanes)
 	if own > maxLanes+1 {
 		own = maxLanes
-		others := &lane{Client: counted(int64(len(lanes)-own), "other client")}
+		others := &lane{Client: display.Counted(int64(len(lanes)-own), "other client")}
 		for _, l := range lanes[own:] {
 			for _, b := range l.Bars {
 				b.Title = l.Client + ". " + b.Title
@@ -188,9 +188,9 @@ func summarize(bars []*bar) string {
 		noun string
 	}{{presentHold, "current hold"}, {presentWait, "waiting call"}, {pastHold, "past hold"}, {failedHold, display.Unacknowledged + " job"}, {lostHold, "lost hold"}} {
 		if n := count[k.kind]; n == 1 {
-			facts = append(facts, counted(n, k.noun)+" of "+duration(longest[k.kind]))
+			facts = append(facts, display.Counted(n, k.noun)+" of "+duration(longest[k.kind]))
 		} else if n > 1 {
-			facts = append(facts, counted(n, k.noun)+" of up to "+duration(longest[k.kind]))
+			facts = append(facts, display.Counted(n, k.noun)+" of up to "+duration(longest[k.kind]))
 		}
 	}
 	return strings.Join(facts, ", ")
