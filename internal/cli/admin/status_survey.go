@@ -134,7 +134,7 @@ func (s *survey) enforceLimit(ctx context.Context, wait time.Duration, expire fu
 // that address.
 func (s *survey) askMember(ctx context.Context, m *coordv1.Member) {
 	address := m.GetClientAddress()
-	if m == nil || address == "" || s.asked[address] {
+	if address == "" || s.asked[address] {
 		return
 	}
 	s.asked[address] = true

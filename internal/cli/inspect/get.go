@@ -223,7 +223,7 @@ func isNotFound(err error) bool {
 
 // maySkip reports whether a search across all kinds can ignore an error from listing resource t. The error
 // can be ignored only if the cluster rejected a request to list limiters. This keeps "coordctl get all"
-// working with nodes and credentials files that predate limiters.
+// working with credentials files that have rules for all other kinds.
 func maySkip(t app.Resource, searched []app.Resource, err error) bool {
 	return isRefused(err) && t.Kind == coordv1.Kind_KIND_LIMITER && len(searched) == len(app.ObjectResources())
 }

@@ -130,8 +130,7 @@ func listSessions(ctx context.Context, a *app.App, action, principal string, nam
 }
 
 // fetchSessions returns a principal's sessions, or all sessions if principal is empty. If the user may not read all
-// sessions, it returns only the user's own sessions, and the own result is true. Nodes running the first release
-// return everything in a single page.
+// sessions, it returns only the user's own sessions, and the own result is true.
 func fetchSessions(ctx context.Context, a *app.App, action, principal string) (list *coordv1.ListSessionsResponse, own bool, err error) {
 	err = a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		list = new(coordv1.ListSessionsResponse)
