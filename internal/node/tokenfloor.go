@@ -41,7 +41,7 @@ func (f *tokenFloor) Command(ctx context.Context) []byte {
 		case <-f.node.stopping: // no warning: the shutdown interrupted askClocks, and the next leader will retry
 		default:
 			f.node.logger.Warn("cannot find a majority of members whose clocks agree, so fencing tokens are not " +
-				"protected against a storage rollback; synchronize the clocks, and upgrade all members")
+				"protected against a storage rollback; synchronize the clocks")
 		}
 		return nil
 	}

@@ -207,13 +207,6 @@ func (m *Mux) FindConflicts(ctx context.Context, before []Conflict) []Conflict {
 // no cluster id, so that nodes of any cluster respond, and fresh nodes do not adopt this cluster.
 func (m *Mux) findConflict(ctx context.Context, address string) (*Conflict, error) {
 	info, err := m.fetchInfo(ctx, handshakeRequest{Purpose: purposeInfo}, address)
-	var refused *RefusedError
-	if errors.As(err, &refused) && refused.code == refusedSameNode {
-		// Only the first release of coordd rejects this request from a node that has the same id. This process would
-		// have accepted the request, so the responder must be another process that runs on a copy of the data
-		// directory.
-		return &Conflict{Address: address, Kind: ConflictCopy}, nil
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -211,7 +211,7 @@ func NoLeader(action, leader string) error {
 }
 
 // AccessControlDiffers returns the error for a follower that cannot safely forward a call. Its reason
-// is NO_LEADER, so that clients of all releases retry at another node.
+// is NO_LEADER, so that clients retry at another node.
 func AccessControlDiffers(action, leader string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node and the leader disagree about access control",
 		"connect to the leader, or start every node with the same --credentials-file", leaderAndNodes(leader, nil))

@@ -208,10 +208,8 @@ func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 	case keyop.OverQuota, keyop.ClusterIsFull:
 		s.cfg.Refusals.Add(telemetry.LimitObjects, 1)
 		time.Sleep(s.cfg.Admission.RefusalDelay(c.caller.Load(), 1))
-		if u, ok := quota.DecodeUsage(o.Limit); ok { // available since state machine version 9
-			return refuse(ErrLimit, "%s", s.cfg.Admission.ExplainQuota(c.caller.Load(), u))
-		}
-		return refuse(ErrLimit, "the client has reached its limit of %d keys, or the cluster has reached its lock limit; delete some keys, or give them a TTL", keyop.MaxKeysPerClient)
+		u, _ := quota.DecodeUsage(o.Limit)
+		return refuse(ErrLimit, "%s", s.cfg.Admission.ExplainQuota(c.caller.Load(), u))
 	default:
 		return errInvalid()
 	}

@@ -46,8 +46,8 @@ func (f *forwardedStream) RecvMsg(m any) error {
 	})
 	for _, op := range request.GetOps().GetOps() {
 		if seq := op.GetSeq(); forbidden[core.Seq(seq)] {
-			// Replace the forbidden op with an op on Redis keys. Leaders of every release reject such an op from a
-			// client, regardless of the client's permissions.
+			// Replace the forbidden op with an op on Redis keys. The leader rejects such an op from a client,
+			// regardless of the client's permissions.
 			*op = coordv1.Op{Seq: seq, Op: &coordv1.Op_Key{Key: (&keyop.Op{Verb: keyop.Read}).Append(nil)}}
 		}
 	}

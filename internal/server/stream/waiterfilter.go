@@ -12,7 +12,7 @@ import (
 const maxFiltered = 1_024
 
 // A waiterFilter implements Describe.omit_waiters. The option affects only the response, so it is not
-// replicated and works with every state machine version.
+// replicated.
 type waiterFilter struct {
 	mu      sync.Mutex
 	pending map[core.Seq]bool
