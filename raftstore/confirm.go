@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"fmt"
+	"sync"
 )
 
 // A Confirmer is an [Engine] that can confirm its leadership without appending an entry.
@@ -88,17 +89,14 @@ func (l *Log) startRounds(ctx context.Context, term uint64) (stop func()) {
 	l.rounds = q
 	l.mu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		l.runRounds(ctx, q)
-	}()
+	var running sync.WaitGroup
+	running.Go(func() { l.runRounds(ctx, q) })
 	return func() {
 		l.mu.Lock()
 		l.rounds = nil
 		l.mu.Unlock()
 		cancel()
-		<-ended
+		running.Wait()
 		if r := l.takeRound(q); r != nil {
 			l.finishRound(r, context.Canceled)
 		}

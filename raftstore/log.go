@@ -78,7 +78,7 @@ type Log struct {
 	pendingProposes sync.Pool     // holds *pendingPropose values
 	wake            chan struct{} // wakes the proposer; capacity 1
 	cancel          context.CancelFunc
-	done            chan struct{} // closed when the proposer exits
+	running         sync.WaitGroup // the proposer
 
 	mu               sync.Mutex
 	phase            phase
@@ -113,16 +113,12 @@ func NewLog(engine Engine, cfg Config) *Log {
 		leadership: latest.New(Leadership{}),
 		wake:       make(chan struct{}, 1),
 		cancel:     cancel,
-		done:       make(chan struct{}),
 		phase:      phaseFollowing,
 	}
 	l.pendingProposes.New = func() any { return newPendingPropose() }
 	p := &proposer{log: l, engine: engine, cfg: l.cfg}
 	p.throttle.pacer, _ = engine.(Pacer)
-	go func() {
-		defer close(l.done)
-		p.run(ctx)
-	}()
+	l.running.Go(func() { p.run(ctx) })
 	return l
 }
 
@@ -240,7 +236,7 @@ func (l *Log) Close() error {
 	l.phase = phaseClosed
 	l.mu.Unlock()
 	l.cancel()
-	<-l.done
+	l.running.Wait()
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/platform/failpoint"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/platform/telemetry"
 )
 
@@ -270,13 +271,7 @@ func (p *proposer) handOver(ctx context.Context, term uint64, cause error) {
 		_ = p.engine.Transfer(ctx, "") // the proposer's run loop learns the outcome from Engine.State
 		cancel()
 	}
-	retry := time.NewTimer(retryAfter)
-	defer retry.Stop()
-	select {
-	case <-changed:
-	case <-retry.C:
-	case <-ctx.Done():
-	}
+	sleep.Until(ctx, changed, retryAfter)
 }
 
 func (p *proposer) publish(state State, leading bool) {

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/platform/telemetry"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/capacity"
@@ -18,15 +19,8 @@ const capacityInterval = time.Second
 
 // trackCapacity calls updateCapacity periodically until ctx is cancelled.
 func (n *Node) trackCapacity(ctx context.Context) {
-	tick := time.NewTicker(capacityInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			n.updateCapacity()
-		}
+	for sleep.For(ctx, capacityInterval) {
+		n.updateCapacity()
 	}
 }
 

@@ -178,12 +178,10 @@ func inBackground(ctx context.Context, f func(context.Context)) (stop func()) {
 var errStopTimeout = errors.New("a component did not stop in time")
 
 func waitStopped(stopped <-chan error, timeout time.Duration) error {
-	t := time.NewTimer(timeout)
-	defer t.Stop()
 	select {
 	case err := <-stopped:
 		return err
-	case <-t.C:
+	case <-time.After(timeout):
 		return fmt.Errorf("stop node: %w (%v)", errStopTimeout, timeout)
 	}
 }

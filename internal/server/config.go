@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -151,17 +152,11 @@ func (c Config) withDefaults() Config {
 	if c.Removed == nil {
 		c.Removed = func() bool { return false }
 	}
-	if c.NodeName == "" {
-		c.NodeName = c.NodeID
-	}
-	if c.ProcessID == "" {
-		c.ProcessID = rand.Text()
+	if c.Closed == nil {
+		c.Closed = func() (<-chan struct{}, error) { return nil, nil }
 	}
 	if c.Capacity == nil {
 		c.Capacity = capacity.NewGuard(c.Replica)
-	}
-	if c.WatchBytes == 0 {
-		c.WatchBytes = watchbuffer.MaxBytes
 	}
 	if c.Details == nil {
 		c.Details = func() *coordv1.MemberDetails { return nil }
@@ -172,18 +167,13 @@ func (c Config) withDefaults() Config {
 	if c.SetupAllowance == nil {
 		c.SetupAllowance = func() time.Duration { return 0 }
 	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	if c.TracerProvider == nil {
-		c.TracerProvider = otel.GetTracerProvider()
-	}
-	if c.MeterProvider == nil {
-		c.MeterProvider = otel.GetMeterProvider()
-	}
-	if c.Propagator == nil {
-		c.Propagator = otel.GetTextMapPropagator()
-	}
+	c.NodeName = cmp.Or(c.NodeName, c.NodeID)
+	c.ProcessID = cmp.Or(c.ProcessID, rand.Text())
+	c.WatchBytes = cmp.Or(c.WatchBytes, watchbuffer.MaxBytes)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+	c.TracerProvider = cmp.Or(c.TracerProvider, otel.GetTracerProvider())
+	c.MeterProvider = cmp.Or(c.MeterProvider, otel.GetMeterProvider())
+	c.Propagator = cmp.Or(c.Propagator, otel.GetTextMapPropagator())
 	return c
 }
 

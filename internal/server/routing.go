@@ -253,7 +253,7 @@ var errAwaitsRestore = errors.New("waits for a backup: coordctl snapshot restore
 // to be restored. A cluster that has been used waits no longer: otherwise, a single member with
 // Config.AwaitRestore would stop it by becoming the leader.
 func (s *Server) closed() error {
-	if _, why := s.closure(); why != nil {
+	if _, why := s.cfg.Closed(); why != nil {
 		return why
 	}
 	if s.cfg.AwaitRestore && !s.cfg.Replica.State().Used { // a restore also sets Used
@@ -262,20 +262,12 @@ func (s *Server) closed() error {
 	return nil
 }
 
-// closure calls Config.Closed, which may be nil.
-func (s *Server) closure() (changed <-chan struct{}, why error) {
-	if s.cfg.Closed == nil {
-		return nil, nil
-	}
-	return s.cfg.Closed()
-}
-
 // ErrDataGone is what Config.Closed wraps if the node has lost its storage and stopped its engine. The server then
 // serves backups from its own state, which may be the last copy.
 var ErrDataGone = errors.New("the data directory was deleted or replaced")
 
 func (s *Server) dataGone() bool {
-	_, why := s.closure()
+	_, why := s.cfg.Closed()
 	return errors.Is(why, ErrDataGone)
 }
 

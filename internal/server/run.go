@@ -38,7 +38,7 @@ func (s *Server) run(ctx context.Context) error {
 	for {
 		leadership, changed := s.cfg.Log.Leadership()
 		state, engine := s.cfg.Log.Engine().State()
-		closure, _ := s.closure()
+		closure, _ := s.cfg.Closed()
 		if state.CaughtUp {
 			s.cfg.Replica.RecordTo(s.telemetry)
 		}

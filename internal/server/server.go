@@ -267,7 +267,7 @@ func (s *Server) Ready() error {
 	if err := engine.Trouble(); err != nil {
 		return s.withMoveAdvice(err)
 	}
-	if _, why := s.closure(); why != nil {
+	if _, why := s.cfg.Closed(); why != nil {
 		return why
 	}
 	state, _ := engine.State()

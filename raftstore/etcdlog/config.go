@@ -66,9 +66,7 @@ type Config struct {
 
 // withDefaults returns c with zero values replaced by their defaults.
 func (c Config) withDefaults() Config {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Prefix = cmp.Or(c.Prefix, "/coordd/")
 	c.TTL = cmp.Or(c.TTL, 2*time.Second)
 	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 16<<10)

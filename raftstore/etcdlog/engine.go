@@ -47,7 +47,7 @@ type Engine struct {
 	jobs      chan job // read by the run goroutine while this node is the leader
 	freshness *freshness
 	stop      context.CancelFunc
-	done      chan struct{} // closed when all goroutines have exited
+	running   sync.WaitGroup
 
 	// The following fields are owned by the run goroutine.
 	applied    uint64           // index of the last applied entry
@@ -83,22 +83,16 @@ func Open(cfg Config) (*Engine, error) {
 		jobs:      make(chan job),
 		freshness: newFreshness(),
 		stop:      stop,
-		done:      make(chan struct{}),
 	}
 	e.members.Store(new([]raftstore.Member))
 	e.measurement.Store(&measurement{space: space{quota: cfg.Quota}})
-	var running sync.WaitGroup
 	if cfg.Embedded != nil {
 		e.replayed = make(chan struct{})
-		running.Go(func() { e.failWithEtcd(ctx) })
+		e.running.Go(func() { e.failWithEtcd(ctx) })
 	}
-	running.Go(func() { e.run(ctx) })
-	running.Go(func() { e.updateStats(ctx) })
-	running.Go(func() { e.watchForPauses(ctx) })
-	go func() {
-		defer close(e.done)
-		running.Wait()
-	}()
+	e.running.Go(func() { e.run(ctx) })
+	e.running.Go(func() { e.updateStats(ctx) })
+	e.running.Go(func() { e.watchForPauses(ctx) })
 	return e, nil
 }
 
@@ -150,7 +144,7 @@ func (e *Engine) Trouble() error {
 // another node can take over immediately.
 func (e *Engine) Close() error {
 	e.stop()
-	<-e.done
+	e.running.Wait()
 	return nil
 }
 

@@ -68,9 +68,7 @@ func (e *Engine) waitForChange(ctx context.Context, view *leadershipView, leader
 	etcdLeaderChanged <-chan struct{}) error {
 	var campaign <-chan time.Time
 	if delay > 0 {
-		t := time.NewTimer(delay)
-		defer t.Stop()
-		campaign = t.C
+		campaign = time.After(delay)
 	}
 	select {
 	case res, ok := <-leadership.responses:

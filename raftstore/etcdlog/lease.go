@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/raftstore"
 )
 
@@ -182,15 +183,8 @@ func (e *Engine) noticePause() {
 
 // watchForPauses calls noticePause often enough to notice every pause, until ctx is cancelled.
 func (e *Engine) watchForPauses(ctx context.Context) {
-	tick := time.NewTicker(maxPause / 8)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			e.noticePause()
-		case <-ctx.Done():
-			return
-		}
+	for sleep.For(ctx, maxPause/8) {
+		e.noticePause()
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/pkg/v3/notify"
 	"go.etcd.io/etcd/server/v3/storage/datadir"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/test/bufconn"
 
 	"coordd.dev/raftstore"
 )
@@ -53,9 +54,7 @@ type Member struct {
 // Start starts a member, using its existing data if there is any. It does not wait for other members, except
 // that a joining member has to reach one of them.
 func Start(cfg Config) (*Member, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	cfg.Quota, cfg.ElectionTimeout = cmp.Or(cfg.Quota, DefaultQuota), max(cfg.ElectionTimeout, minElectionTimeout)
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("start etcd: %w", err)
@@ -99,7 +98,7 @@ func StartNewCluster(cfg Config) (*Member, error) {
 // fails if the database shows that the cluster has had other members, because etcd would connect to them.
 func StartOffline(cfg Config) (*Member, error) {
 	cfg.Members = []raftstore.Member{{ID: cfg.NodeID, Address: "127.0.0.1:1"}}
-	cfg.PeerListener, cfg.offline = &noConnections{closed: make(chan struct{})}, true
+	cfg.PeerListener, cfg.offline = bufconn.Listen(0), true // an in-memory listener that nothing dials
 	return Start(cfg)
 }
 

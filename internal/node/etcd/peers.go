@@ -79,24 +79,3 @@ func (p *peerServer) close() {
 	}
 	p.serving.Wait()
 }
-
-// noConnections is the listener of a member without a peer port.
-type noConnections struct {
-	once   sync.Once
-	closed chan struct{}
-}
-
-// Accept implements net.Listener. It blocks until Close is called.
-func (n *noConnections) Accept() (net.Conn, error) {
-	<-n.closed
-	return nil, net.ErrClosed
-}
-
-// Close implements net.Listener.
-func (n *noConnections) Close() error {
-	n.once.Do(func() { close(n.closed) })
-	return nil
-}
-
-// Addr implements net.Listener.
-func (n *noConnections) Addr() net.Addr { return &net.UnixAddr{Name: "none", Net: "unix"} }

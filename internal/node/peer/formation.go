@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,9 +64,7 @@ func (c FormConfig) Validate() error {
 // the initial configuration, Form returns the members with which to bootstrap raft. The package documentation
 // explains why a node can never be in two initial configurations.
 func Form(ctx context.Context, cfg FormConfig) ([]raftstore.Member, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Progress == nil {
 		cfg.Progress = func(string) {}
 	}
@@ -317,12 +316,9 @@ func (f *formation) problem(r, twin reply) string {
 // describeError formats err for a progress message, omitting details that the message already includes.
 func describeError(err error) string {
 	text := err.Error()
-	var op *net.OpError
-	var refused *RefusedError
-	switch {
-	case errors.As(err, &refused):
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		text = "rejected the connection: " + refused.Text
-	case errors.As(err, &op):
+	} else if op, ok := errors.AsType[*net.OpError](err); ok {
 		text = "not reachable: " + op.Err.Error()
 	}
 	if errors.Is(err, ErrWrongCluster) {

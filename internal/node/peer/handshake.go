@@ -57,8 +57,7 @@ func (m *Mux) connect(ctx context.Context, req handshakeRequest, address string)
 	}
 	if err != nil {
 		_ = conn.Close()
-		var refused *RefusedError
-		if errors.As(err, &refused) {
+		if _, refused := errors.AsType[*RefusedError](err); refused {
 			return nil, err
 		}
 		return nil, fmt.Errorf("connect to peer %s: %w", address, err)

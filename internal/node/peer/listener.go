@@ -47,13 +47,11 @@ func (l *connListener) Accept() (net.Conn, error) {
 // deliver passes a connection to Accept, and returns false if it is not accepted in time. Waiting lets other
 // nodes connect while the listener's server is still starting.
 func (l *connListener) deliver(conn net.Conn, timeout time.Duration) bool {
-	t := time.NewTimer(timeout)
-	defer t.Stop()
 	select {
 	case l.conns <- conn:
 		return true
 	case <-l.open.Done():
-	case <-t.C:
+	case <-time.After(timeout):
 	}
 	return false
 }

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,12 +80,8 @@ func (c MuxConfig) withDefaults() MuxConfig {
 	if c.LastIndex == nil {
 		c.LastIndex = func() (uint64, bool) { return 0, false }
 	}
-	if c.MaxConns == 0 {
-		c.MaxConns = defaultMaxConns
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.MaxConns = cmp.Or(c.MaxConns, defaultMaxConns)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

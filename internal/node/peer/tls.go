@@ -213,8 +213,7 @@ func closedByPeer(err error) bool {
 // explainAlert adds an explanation if err is a TLS alert from the other side. A TLS 1.3 server sends its alert
 // after the client has finished the handshake, so the alert surfaces as an error from a later read.
 func explainAlert(err error) error {
-	var alert *net.OpError
-	if errors.As(err, &alert) && alert.Op == "remote error" {
+	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
 		return fmt.Errorf("the peer does not accept this node's certificate (%w): check --peer-cert-file on this node, "+
 			"--peer-trusted-ca-file on the peer, and the clocks on both machines", alert.Err)
 	}

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"log/slog"
 	"net"
 	"sync"
@@ -32,9 +33,7 @@ func (b ConnectionLimits) withDefaults() ConnectionLimits {
 	if b.Files == nil {
 		b.Files = make(chan struct{}, b.Total)
 	}
-	if b.Logger == nil {
-		b.Logger = slog.Default()
-	}
+	b.Logger = cmp.Or(b.Logger, slog.Default())
 	if b.Count == nil {
 		b.Count = func(int64) {}
 	}

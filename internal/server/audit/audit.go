@@ -178,14 +178,8 @@ func (w *writer) run() {
 
 // finish writes the rest of the queue and closes the file.
 func (w *writer) finish() {
-	for {
-		select {
-		case e := <-w.log.queue:
-			w.handle(e)
-			continue
-		default:
-		}
-		break
+	for len(w.log.queue) > 0 {
+		w.handle(<-w.log.queue)
 	}
 	w.writeCounts(time.Now().Add(repeatWindow))
 	if w.file != nil {

@@ -67,10 +67,5 @@ func (r *rule) takesFrom(allow *rule) bool {
 
 // takesFromAny reports whether a deny rule might deny something that one of the rules allows.
 func (r *rule) takesFromAny(all []rule) bool {
-	for i := range all {
-		if r.takesFrom(&all[i]) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(all, func(allow rule) bool { return r.takesFrom(&allow) })
 }
