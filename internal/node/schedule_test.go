@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"coordd.dev/internal/platform/diskspace"
 	"coordd.dev/internal/testenv"
 )
 
@@ -38,7 +39,7 @@ func TestScheduledBackups(t *testing.T) {
 
 func TestBackupLeavesRoomForTheNode(t *testing.T) {
 	dir := t.TempDir()
-	_, size := diskSpace(dir)
+	size := diskspace.Of(dir).Size
 	for reserve, fails := range map[int64]bool{0: false, size: true} {
 		if _, err := (&reservingWriter{to: io.Discard, dataDir: dir, reserve: reserve}).Write([]byte("x")); (err != nil) != fails {
 			t.Errorf("write with a reserve of %d bytes: %v", reserve, err)

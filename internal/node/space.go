@@ -16,21 +16,11 @@ import (
 // logRoom is the disk space that the log uses between two snapshots, in bytes.
 const logRoom = 256 << 20
 
-// diskSpace returns the free space and total size, in bytes, of the file system that contains dir. Both are 0
-// if they are unknown.
-func diskSpace(dir string) (available, size int64) {
-	s := diskspace.Of(dir)
-	return s.Free, s.Size
-}
-
 // A diskOf is the file system that holds a directory.
 type diskOf string
 
 // Free returns the free bytes, or 0 if they are unknown.
-func (dir diskOf) Free() int64 {
-	available, _ := diskSpace(string(dir))
-	return available
-}
+func (dir diskOf) Free() int64 { return diskspace.Of(string(dir)).Free }
 
 func sameFileSystem(a, b string) bool {
 	var first, second syscall.Stat_t
@@ -64,8 +54,8 @@ type raftSpace struct {
 // the snapshots.
 func newRaftSpace(dir string, used func() int64) *raftSpace {
 	s := &raftSpace{measure: func() (int64, bool) {
-		available, total := diskSpace(dir)
-		return available + used(), total > 0
+		disk := diskspace.Of(dir)
+		return disk.Free + used(), disk.Size > 0
 	}}
 	s.budget.Store(math.MaxInt64) // unlimited until the first measurement
 	return s
@@ -120,8 +110,8 @@ func (n *Node) checkRoom(size int64) error {
 				"delete the keys of any previous cluster and wait for etcd to compact its history, or start "+flag)
 		}
 	}
-	if available, total := diskSpace(n.cfg.DataDir); total > 0 && !n.cfg.usesExternalEtcd() && 2*mib > available>>20 {
-		return rpcerror.New("", fmt.Sprintf("a backup of %d MiB needs %d MiB on each node, for the log and a snapshot, but the disk of %s has %d MiB free", mib, 2*mib, n.cfg.Name, available>>20),
+	if disk := diskspace.Of(n.cfg.DataDir); disk.Size > 0 && !n.cfg.usesExternalEtcd() && 2*mib > disk.Free>>20 {
+		return rpcerror.New("", fmt.Sprintf("a backup of %d MiB needs %d MiB on each node, for the log and a snapshot, but the disk of %s has %d MiB free", mib, 2*mib, n.cfg.Name, disk.Free>>20),
 			"free up disk space on that node")
 	}
 	return nil
@@ -138,8 +128,8 @@ type reservingWriter struct {
 
 func (w *reservingWriter) Write(b []byte) (int, error) {
 	w.reserve += int64(len(b))
-	if available, total := diskSpace(w.dataDir); total > 0 && available < w.reserve {
-		return 0, fmt.Errorf("only %d MiB are left on the disk, and the node needs that space for its log and its next snapshot", available>>20)
+	if disk := diskspace.Of(w.dataDir); disk.Size > 0 && disk.Free < w.reserve {
+		return 0, fmt.Errorf("only %d MiB are left on the disk, and the node needs that space for its log and its next snapshot", disk.Free>>20)
 	}
 	return w.to.Write(b)
 }

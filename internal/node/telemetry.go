@@ -21,6 +21,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
+	"coordd.dev/internal/platform/diskspace"
 	"coordd.dev/internal/platform/telemetry"
 )
 
@@ -158,7 +159,8 @@ func (n *Node) metricState() telemetry.NodeState {
 	if n.log != nil {
 		s.DroppedLogLines = n.log.Dropped()
 	}
-	s.DiskAvailable, s.DiskSize = diskSpace(n.cfg.DataDir)
+	disk := diskspace.Of(n.cfg.DataDir)
+	s.DiskAvailable, s.DiskSize = disk.Free, disk.Size
 	backups := n.backups.Status()
 	s.BackupInterval, s.BackupTime, s.BackupFailing = backups.Interval, backups.Last, backups.Failure != ""
 	if srv := n.server.Load(); srv != nil {

@@ -19,8 +19,8 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/backup"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server"
-	"coordd.dev/internal/server/apierror"
 	"coordd.dev/raftstore"
 )
 
@@ -269,7 +269,7 @@ func TestRestoreRefused(t *testing.T) {
 				return content[:len(content)-1]
 			}), 10_000, coordv1.Reason_REASON_INVALID},
 		} {
-			if _, err := restoreInMessages(t.Context(), n.conn, test.file, test.size); apierror.ReasonOf(err) != test.reason {
+			if _, err := restoreInMessages(t.Context(), n.conn, test.file, test.size); rpcerror.ReasonOf(err) != test.reason {
 				t.Errorf("%s: the restore returned %v, want %v", name, err, test.reason)
 			}
 		}
@@ -330,7 +330,7 @@ func TestRestoreWithUnknownOutcome(t *testing.T) {
 			}
 			n.engine.failNext(raftstore.ErrUnknown)
 			unblock()
-			if err := <-result; apierror.ReasonOf(err) != test.reason {
+			if err := <-result; rpcerror.ReasonOf(err) != test.reason {
 				t.Errorf("%s fails: the restore returned %v, want %v", test.command, err, test.reason)
 			}
 		})

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/keys"
 )
@@ -59,7 +59,7 @@ func (p *pipeline) process(job func() error) (dead bool) {
 	var nacked *coordv1.NackResponse
 	if failure := job(); failure != nil {
 		nacked, err = w.channels.Nack(ctx, &coordv1.NackRequest{
-			Lease: w.lease, RequestId: p.id(), Delivery: held, Reason: failure.Error(), OverLimit: apierror.ReasonOf(failure) == coordv1.Reason_REASON_LIMIT,
+			Lease: w.lease, RequestId: p.id(), Delivery: held, Reason: failure.Error(), OverLimit: rpcerror.ReasonOf(failure) == coordv1.Reason_REASON_LIMIT,
 		})
 	} else {
 		_, err = w.channels.Acknowledge(ctx, &coordv1.AcknowledgeRequest{Lease: w.lease, RequestId: p.id(), Delivery: held})

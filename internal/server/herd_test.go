@@ -10,8 +10,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/admission"
-	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/testenv"
 )
 
@@ -53,7 +53,7 @@ func TestNewLeaderIsAnnouncedGradually(t *testing.T) {
 
 func TestShutdownEndsCallsGradually(t *testing.T) {
 	wantSpread(t, func(t *testing.T, n *node) {
-		if _, err := awaitNextLeader(t.Context(), n); apierror.ReasonOf(err) != coordv1.Reason_REASON_STOPPING {
+		if _, err := awaitNextLeader(t.Context(), n); rpcerror.ReasonOf(err) != coordv1.Reason_REASON_STOPPING {
 			t.Error(err)
 		}
 	}, func(n *node) { testenv.Must(n.t, n.server.Stop(n.t.Context())) })

@@ -78,7 +78,7 @@ func TestExpectedWaits(t *testing.T) {
 // While a cluster waits for a backup, the server only allows methods that this list names. A new method
 // is refused unless it is marked as one that only reads.
 func TestMethodsAllowedBeforeRestore(t *testing.T) {
-	s := &Server{cfg: Config{AwaitRestore: true, Replica: replica.New()}}
+	s := &Server{cfg: Config{AwaitRestore: true, Replica: replica.New()}.withDefaults()}
 	var allowed []string
 	protoregistry.GlobalFiles.RangeFilesByPackage("coord.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {

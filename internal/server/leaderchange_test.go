@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/testenv"
 )
@@ -131,7 +132,7 @@ func (r *retryingClient) tryReattach(held []uint64) bool {
 	r.node = (r.node + 1) % len(r.cluster.nodes)
 	r.service = r.cluster.sessions(r.node)
 	attached, err := r.attach(&coordv1.Attach{SessionId: r.id, Wanted: seqRanges(append(held, r.seq)...)})
-	if apierror.ReasonOf(err) == coordv1.Reason_REASON_SESSION_OVER {
+	if rpcerror.ReasonOf(err) == coordv1.Reason_REASON_SESSION_OVER {
 		r.t.Errorf("the session was lost: %v", err)
 		runtime.Goexit()
 	}
@@ -197,7 +198,7 @@ func (p *unaryClient) retry(c *raftCluster, call func(*unaryClient) error) {
 	p.t.Helper()
 	for i := range 1000 {
 		err := call(p.withConn(c.conns[i%3]))
-		switch apierror.ReasonOf(err) {
+		switch rpcerror.ReasonOf(err) {
 		case coordv1.Reason_REASON_NO_LEADER, coordv1.Reason_REASON_STOPPING, coordv1.Reason_REASON_OVERLOADED:
 		default:
 			if err == nil {

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server"
-	"coordd.dev/internal/server/apierror"
 	"coordd.dev/raftstore"
 )
 
@@ -129,7 +129,7 @@ func TestOverviewRefusesBadArguments(t *testing.T) {
 			{"GetObject", new(coordv1.GetObjectRequest), lock + `history_limit:201`, "history_limit is 201; choose a value from 1 to 200"},
 		} {
 			err := n.conn.Invoke(t.Context(), "/coord.v1.OverviewService/"+c.method, parseText(t, c.request, c.text), new(emptypb.Empty))
-			if apierror.ReasonOf(err) != coordv1.Reason_REASON_INVALID || !strings.Contains(err.Error(), c.message) {
+			if rpcerror.ReasonOf(err) != coordv1.Reason_REASON_INVALID || !strings.Contains(err.Error(), c.message) {
 				t.Errorf("%s{%s}: %v, want INVALID with %q", c.method, c.text, err, c.message)
 			}
 		}

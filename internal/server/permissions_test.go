@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // methodsByPermission lists the methods by the permission for "team/x" that they need. It does not use
@@ -146,15 +146,15 @@ func refusalOf(t *testing.T, conn grpc.ClientConnInterface, method string) coord
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	if !m.IsStreamingClient() && !m.IsStreamingServer() {
-		return apierror.ReasonOf(conn.Invoke(ctx, "/"+method, request, response))
+		return rpcerror.ReasonOf(conn.Invoke(ctx, "/"+method, request, response))
 	}
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/"+method)
 	if err != nil {
-		return apierror.ReasonOf(err)
+		return rpcerror.ReasonOf(err)
 	}
 	_ = stream.SendMsg(request) // RecvMsg returns the error
 	_ = stream.CloseSend()
-	return apierror.ReasonOf(stream.RecvMsg(response))
+	return rpcerror.ReasonOf(stream.RecvMsg(response))
 }
 
 // nameTeamObjects sets all names in a request to "team/x", and kinds to locks.

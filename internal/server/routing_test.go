@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server"
-	"coordd.dev/internal/server/apierror"
 	"coordd.dev/raftstore"
 )
 
@@ -72,7 +72,7 @@ func TestCallsForAnotherCluster(t *testing.T) {
 				t.Errorf("Status for cluster %q: %v", test.named, err)
 			}
 			if test.reason == 0 {
-				if unary != nil || apierror.ReasonOf(streamed) == coordv1.Reason_REASON_WRONG_CLUSTER {
+				if unary != nil || rpcerror.ReasonOf(streamed) == coordv1.Reason_REASON_WRONG_CLUSTER {
 					t.Errorf("calls for cluster %q are refused: %v, %v", test.named, unary, streamed)
 				}
 				continue

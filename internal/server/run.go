@@ -27,7 +27,7 @@ import (
 // terms, bootstraps the cluster and updates the health status. On the leader, it also proposes ticks,
 // which are empty entries that advance the cluster clock. It returns an error if the node must stop.
 func (s *Server) run(ctx context.Context) error {
-	var c leaderTasks
+	c := leaderTasks{cancelLookup: func() {}, cancelLeading: func() {}}
 	defer c.end()
 	ticked := false // a tick was just proposed, so no timer is needed until it has been applied
 	timer := time.NewTimer(0)
@@ -86,12 +86,8 @@ type leaderTasks struct {
 }
 
 func (c *leaderTasks) end() {
-	for _, cancel := range []context.CancelFunc{c.cancelLookup, c.cancelLeading} {
-		if cancel != nil {
-			cancel()
-		}
-	}
-	c.cancelLookup, c.cancelLeading = nil, nil
+	c.cancelLookup()
+	c.cancelLeading()
 }
 
 // follow updates the node after a leadership change.
@@ -111,10 +107,7 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 		return apierror.Deposed("stream", s.leadership.LeaderAddress(), s.leadership.Addresses())
 	}))
 	s.hub.ReleaseCallers(term, s.callMoved)
-	if c.cancelLeading != nil {
-		c.cancelLeading() // stop the previous term's goroutines
-		c.cancelLeading = nil
-	}
+	c.cancelLeading() // stop the previous term's goroutines
 	if to.Leading {
 		s.cfg.Capacity.BeginTerm()
 		var leading context.Context
@@ -129,10 +122,7 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 	if !moved {
 		return
 	}
-	if c.cancelLookup != nil {
-		c.cancelLookup()
-		c.cancelLookup = nil
-	}
+	c.cancelLookup()
 	var lookup context.Context
 	lookup, c.cancelLookup = context.WithCancel(ctx)
 	if to.LeaderID == "" {

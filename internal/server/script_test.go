@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // A script makes unary calls in one session. Each call is written as a method name followed by the
@@ -99,7 +99,7 @@ func (s *script) want(call, response string) {
 func (s *script) refused(call, reason, text string) {
 	s.t.Helper()
 	_, err := s.prepare(call)()
-	if got := apierror.ReasonOf(err); got.String() != "REASON_"+reason || !strings.Contains(err.Error(), text) {
+	if got := rpcerror.ReasonOf(err); got.String() != "REASON_"+reason || !strings.Contains(err.Error(), text) {
 		s.t.Errorf("%.100s: %v: %v, want %s with %q", call, got, err, reason, text)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/core/keyop"
-	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
@@ -73,7 +73,7 @@ func (a *api) fillWanted(n *daemons.Node, lease *coordv1.Lease, prefix string) {
 func (a *api) wantHeld(lease *coordv1.Lease, name string) {
 	a.t.Helper()
 	got, err := a.locks.Lock(a.ctx, &coordv1.LockRequest{Lease: lease, RequestId: "try " + name, Names: []string{name}, Try: true})
-	if apierror.ReasonOf(err) != coordv1.Reason_REASON_BUSY {
+	if rpcerror.ReasonOf(err) != coordv1.Reason_REASON_BUSY {
 		a.t.Errorf("try to lock %s: %v, %v, want BUSY", name, got, err)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/certs"
-	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/capacity"
 )
 
@@ -128,7 +128,7 @@ func TestWaitLimitOfGateway(t *testing.T) {
 	c := New(Config{Capacity: capacity.NewGuard(nil)})
 	for i := range maxGatewayCalls + 1 {
 		_, err := c.LimitWaitingCall(t.Context(), &coordv1.LockRequest{})
-		if refused := apierror.ReasonOf(err) == coordv1.Reason_REASON_LIMIT; refused != (i == maxGatewayCalls) {
+		if refused := rpcerror.ReasonOf(err) == coordv1.Reason_REASON_LIMIT; refused != (i == maxGatewayCalls) {
 			t.Fatalf("with %d calls waiting, the error is %v", i, err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/platform/telemetry"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/capacity"
@@ -181,7 +182,7 @@ func (c *Controller) served(ctx context.Context, method string, rule MethodRule,
 	if err != nil {
 		why = status.Convert(err).Message()
 	}
-	if apierror.ReasonOf(err) == coordv1.Reason_REASON_NOT_YOURS {
+	if rpcerror.ReasonOf(err) == coordv1.Reason_REASON_NOT_YOURS {
 		c.record(caller, method, Permission{}, audit.Refused, why, 0)
 		return
 	}

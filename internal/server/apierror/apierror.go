@@ -134,10 +134,7 @@ func New(reason coordv1.Reason, action, cause, hint string, metadata map[string]
 }
 
 // HasReason reports whether err was created by New.
-func HasReason(err error) bool { return ReasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED }
-
-// ReasonOf returns the reason of an error created by New, or REASON_UNSPECIFIED.
-func ReasonOf(err error) coordv1.Reason { return rpcerror.ReasonOf(err) }
+func HasReason(err error) bool { return rpcerror.ReasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED }
 
 // Wrap is like New, but takes the cause and the hint from err (see [rpcerror.Strip]).
 func Wrap(reason coordv1.Reason, action string, err error, more ...proto.Message) error {

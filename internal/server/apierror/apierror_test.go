@@ -113,7 +113,7 @@ func TestLargePartsFitInTrailers(t *testing.T) {
 		for _, metadata := range []map[string]string{nil, {metaLeader: strings.Repeat("x", 8<<10)}} {
 			err := New(coordv1.Reason_REASON_OVERLOADED, long, long, long, metadata)
 			if n := trailerSize(status.Convert(err)); n > maxErrorBytes || !HasReason(err) {
-				t.Errorf("%q: got %d bytes of trailers with reason %v", unit, n, ReasonOf(err))
+				t.Errorf("%q: got %d bytes of trailers with reason %v", unit, n, rpcerror.ReasonOf(err))
 			}
 			if n := len(errorInfo(err).GetMetadata()); metadata == nil && n != 3 {
 				t.Errorf("%q: got %d parts, want 3", unit, n)

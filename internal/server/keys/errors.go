@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 // These errors mean that the command had no effect. They are usually wrapped in an error with a message for the client.
@@ -44,7 +44,7 @@ func refusalOf(err error) error {
 		return nil
 	}
 	text := status.Convert(err).Message()
-	switch apierror.ReasonOf(err) {
+	switch rpcerror.ReasonOf(err) {
 	case coordv1.Reason_REASON_UNAUTHENTICATED:
 		return &refusal{ErrUnauthenticated, text}
 	case coordv1.Reason_REASON_FORBIDDEN:

@@ -10,7 +10,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/platform/sleep"
-	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/rpc/rpcerror"
 )
 
 const (
@@ -241,7 +241,7 @@ func (s *session) disconnect(st *stream, err error) bool {
 	st.cancel()
 	st.unanswered.Stop()
 	s.state.Disconnect(st.attach.Epoch)
-	if reason := apierror.ReasonOf(err); reason == coordv1.Reason_REASON_SESSION_OVER || reason == coordv1.Reason_REASON_NOT_YOURS {
+	if reason := rpcerror.ReasonOf(err); reason == coordv1.Reason_REASON_SESSION_OVER || reason == coordv1.Reason_REASON_NOT_YOURS {
 		s.state.SessionEnded(s.now(), max(st.session, st.attach.Session), clientsession.ReasonEnded)
 	}
 	s.refusal = refusalOf(err)

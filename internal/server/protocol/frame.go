@@ -90,16 +90,9 @@ func ParseAttach(a *coordv1.Attach) (*machine.Attach, error) {
 		return nil, err
 	}
 	if out.Session == 0 {
-		err = openingOf(a, out)
+		out.TTL, out.Metadata, err = ParseTerms("attach", a.GetTtl(), a.GetWho())
 	}
 	return out, err
-}
-
-// openingOf converts the fields that apply only to a new session.
-func openingOf(a *coordv1.Attach, out *machine.Attach) error {
-	var err error
-	out.TTL, out.Metadata, err = ParseTerms("attach", a.GetTtl(), a.GetWho())
-	return err
 }
 
 // ParseTerms validates and converts a new session's TTL and client description.

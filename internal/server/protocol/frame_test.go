@@ -14,7 +14,7 @@ import (
 	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/raftstore"
 	"coordd.dev/table"
 )
@@ -235,12 +235,12 @@ func FuzzFrame(f *testing.F) {
 		}
 		if attach, err := ParseAttach(request.GetAttach()); err == nil {
 			wantDecodable(t, attach)
-		} else if apierror.ReasonOf(err) != coordv1.Reason_REASON_INVALID {
+		} else if rpcerror.ReasonOf(err) != coordv1.Reason_REASON_INVALID {
 			t.Errorf("ParseAttach returned %v, want INVALID", err)
 		}
 		frame, err := new(FrameParser).Parse(7, 1, request.GetOps())
 		if err != nil {
-			if apierror.ReasonOf(err) != coordv1.Reason_REASON_INVALID {
+			if rpcerror.ReasonOf(err) != coordv1.Reason_REASON_INVALID {
 				t.Errorf("ParseFrame returned %v, want INVALID", err)
 			}
 			return

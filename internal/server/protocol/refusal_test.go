@@ -13,6 +13,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/lock"
 )
@@ -67,7 +68,7 @@ func TestErrorsFitIntoTrailers(t *testing.T) {
 		if n := trailerSize(st); n > 6<<10 {
 			t.Errorf("%s: the trailers have %d bytes", name, n)
 		}
-		if got := apierror.ReasonOf(test.err); got != test.reason {
+		if got := rpcerror.ReasonOf(test.err); got != test.reason {
 			t.Errorf("%s: the reason is %v, want %v", name, got, test.reason)
 		}
 		if !strings.Contains(st.Message(), "; ") {
@@ -120,7 +121,7 @@ func TestReasonsOfOutcomes(t *testing.T) {
 	for code := core.Granted; code <= core.Forbidden; code++ {
 		for op := machine.OpWait; op <= machine.OpRedrive; op++ {
 			err := RefusalError("call", &machine.Call{Op: machine.Op{Type: op}}, &Outcome{Code: code, Value: 5}, noTraits)
-			if got := apierror.ReasonOf(err); got != want[code] {
+			if got := rpcerror.ReasonOf(err); got != want[code] {
 				t.Errorf("code %d of op %d has the reason %v, want %v", code, op, got, want[code])
 			}
 			message := status.Convert(err).Message()

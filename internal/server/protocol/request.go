@@ -433,8 +433,3 @@ func ParseIdleTimeout(action string, d *durationpb.Duration) (int64, error) {
 	}
 	return n, nil
 }
-
-// ParseFilter returns the filter for a watch request, without validating it.
-func ParseFilter(r *coordv1.WatchRequest) machine.Filter {
-	return machine.Filter{Kind: ParseKind(r.GetKind()), Name: r.GetName(), Prefix: r.GetPrefix()}
-}

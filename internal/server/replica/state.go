@@ -51,20 +51,11 @@ func (r *Replica) hash() StateHash { return StateHash{r.machine.Index(), r.machi
 
 // AwaitWaiters blocks until at least n calls are waiting for the object, or until ctx is cancelled.
 func (r *Replica) AwaitWaiters(ctx context.Context, on core.Object, n int) error {
-	if !r.await(ctx, func() bool { return r.machine.NumWaiting(on) >= int64(n) }) {
-		return fmt.Errorf("await %d waiters on %q: %w", n, on.Name, context.Cause(ctx))
-	}
-	return nil
-}
-
-// await calls done with mu held, now and after each entry, until it returns true. It returns false if ctx is
-// cancelled first.
-func (r *Replica) await(ctx context.Context, done func() bool) bool {
 	for {
 		r.mu.Lock()
-		if done() {
+		if r.machine.NumWaiting(on) >= int64(n) {
 			r.mu.Unlock()
-			return true
+			return nil
 		}
 		if r.changed == nil {
 			r.changed = make(chan struct{})
@@ -74,7 +65,7 @@ func (r *Replica) await(ctx context.Context, done func() bool) bool {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return false
+			return fmt.Errorf("await %d waiters on %q: %w", n, on.Name, context.Cause(ctx))
 		}
 	}
 }

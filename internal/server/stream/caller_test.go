@@ -6,6 +6,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/apierror"
 )
 
@@ -52,7 +53,7 @@ func TestCallersGetOutcome(t *testing.T) {
 		}
 	}
 	h.Dispatch([]machine.Event{{Type: machine.EventEnded, Session: 2, Refusal: machine.RefusedRevoked}})
-	if a, ok := stranger.answered(); !ok || apierror.ReasonOf(a.Err()) != coordv1.Reason_REASON_SESSION_OVER {
+	if a, ok := stranger.answered(); !ok || rpcerror.ReasonOf(a.Err()) != coordv1.Reason_REASON_SESSION_OVER {
 		t.Errorf("after the end of its session the caller got %+v, %t", a, ok)
 	}
 	if _, ok := other.answered(); ok {
