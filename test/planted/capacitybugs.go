@@ -18,7 +18,7 @@ func capacityBugs() []bug {
 			"internal/server/capacity/share.go", "min(lent, pool+min(reserve, l.Reserve/2))", "lent",
 		}}},
 		{"capacity-idle-watches", "an idle watch is charged for its largest buffers, and counts against locks", clusterSimulation, []edit{{
-			"internal/server/admission/watch.go", "	if err == nil {\n", "	if err == nil {\n		s.charge(capacity.Coordination, 160<<10)\n",
+			"internal/server/admission/watch.go", "	if err != nil {\n", "	if err == nil {\n		s.charge(capacity.Coordination, 160<<10)\n	} else {\n",
 		}}},
 		{"capacity-no-results", "a worker cannot store its result on a full cluster", clusterSimulation, []edit{{
 			"internal/server/capacity/overdraft.go", "!r.HoldsJob && !r.Finishes", "!r.Finishes",

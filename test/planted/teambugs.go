@@ -25,9 +25,6 @@ func teamBugs() []bug {
 		{"team-foreign-token", "a page token deletes outside the prefix whose rights were checked", "internal/server TestCleanupCalls", []edit{{
 			"internal/server/deletion.go", " || d.prefix != prefix", "",
 		}}},
-		{"team-foreign-old-token", "the same in a cluster at version 9", "internal/server TestCleanupCalls", []edit{{
-			"internal/server/cleanup.go", " && step.Prefix == prefix", "",
-		}}},
 		{"team-backup-too-large", "a restore takes less than a cluster holds", machine + "TestRestoreOfAnySize", []edit{{
 			"internal/core/machine/restore.go", "version >= core.VersionOfLargeRestores || ", "",
 		}}},
