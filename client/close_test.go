@@ -287,6 +287,26 @@ func TestNoCallbackAfterClose(t *testing.T) {
 	})
 }
 
+// A call that backs off after losing its hold must not outlive Close, because time stops at the end of a bubble.
+func TestCloseEndsBackoff(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		a := cluster.Dial()
+		elected, result := make(chan struct{}), make(chan error, 1)
+		go func() {
+			result <- a.Election("e").Run(t.Context(), "", func(ctx context.Context, _ client.Token) error {
+				close(elected)
+				<-ctx.Done()
+				return nil
+			})
+		}()
+		<-elected
+		testenv.Must(t, a.Close())
+		closed := time.Now()
+		wantErr(t, <-result, client.ErrClientClosed)
+		wantAfter(t, closed, 0)
+	})
+}
+
 // beginShutdown returns once Shutdown waits. The channel gets its result.
 func beginShutdown(t *testing.T, c *client.Client) <-chan error {
 	result := make(chan error, 1)

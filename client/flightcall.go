@@ -213,7 +213,7 @@ func (c *flightCall) serve(ctx context.Context) {
 		default:
 			run := c.run(ctx, ask.hold)
 			if c.finish(run); run.lost != nil {
-				c.group.session.conn.pause(ctx, b, run.lost)
+				c.group.session.pause(ctx, b, run.lost)
 			}
 		}
 	}

@@ -15,13 +15,13 @@ import (
 // goroutines can share the loop.
 type loop struct {
 	retry.Call
-	conn *conn
-	op   string // identifies the call in errors and log messages
+	session *session
+	op      string // identifies the call in errors and log messages
 
 	reloaded atomic.Bool // see mayReload
 }
 
-func (s *session) newLoop(op string) *loop { return &loop{conn: s.conn, op: op} }
+func (s *session) newLoop(op string) *loop { return &loop{session: s, op: op} }
 
 // retry handles a failed attempt. If the call should continue, retry backs off and returns nil.
 // Otherwise it returns the error that ends the call.
@@ -38,9 +38,9 @@ func (l *loop) retry(ctx context.Context, b *backOff, err error) error {
 	case errors.Is(err, ErrLimit): // pause logs it, once for the whole connection
 	case errors.Is(rpcerror.Classify(err), ErrUnavailable): // routine during a leader change; see outageLog
 	case l.ShouldLog():
-		l.conn.network.Logger.Warn("retrying after an error", "call", l.op, "err", err)
+		l.session.conn.network.Logger.Warn("retrying after an error", "call", l.op, "err", err)
 	}
-	l.conn.pause(ctx, b, err)
+	l.session.pause(ctx, b, err)
 	return nil
 }
 

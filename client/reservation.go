@@ -54,7 +54,7 @@ func (l *Limiter) ReserveN(n int) (r *Reservation) {
 		}
 		err = l.takeStricter(n, reserve)
 		for errors.Is(err, ErrUnknown) && !errors.Is(err, ErrClientClosed) { // at worst, a retry wastes the first reservation
-			l.session.conn.pause(ctx, new(backOff), err)
+			l.session.pause(ctx, new(backOff), err)
 			err = l.takeStricter(n, reserve)
 		}
 		if isOutOfReach(err) {
