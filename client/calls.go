@@ -34,12 +34,12 @@ func (s *session) invokeForEvent(ctx context.Context, op string, class clientses
 
 // invokeInSession executes a write only in the session that owns the lease l. If that session ends
 // before the write takes effect, invokeInSession returns errSessionOver instead of retrying in a new
-// session. Closing the given channel interrupts the call.
-func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body *coordv1.Op, closed <-chan struct{}) (*coordv1.Outcome, error) {
+// session. It is served during Shutdown.
+func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body *coordv1.Op) (*coordv1.Outcome, error) {
 	if s.refuses(servedUntilClose(ctx)) {
 		return nil, errSessionOver
 	}
-	e, err := s.awaitEvent(ctx, op, clientsession.ClassChange, s.startInSession(l, body), closed)
+	e, err := s.awaitEvent(ctx, op, clientsession.ClassChange, s.startInSession(l, body), s.closed)
 	if err != nil {
 		return nil, err
 	}

@@ -1,12 +1,10 @@
 package client
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/platform/sleep"
 )
 
 // With WithDelegation, a Mutex retains an uncontended lock after Unlock, so the next Lock needs no
@@ -292,11 +290,4 @@ func (l *localLock) wantedByOthers() {
 	s.applyEvents()
 	s.mu.Unlock()
 	s.wakeSender()
-}
-
-// awaitRelease pauses after a Try method has failed, to give the other client time to release its
-// delegated lock (rule F10). It returns false if ctx is done first.
-func awaitRelease(ctx context.Context) bool {
-	sleep.For(ctx, releaseTime)
-	return ctx.Err() == nil
 }

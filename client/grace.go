@@ -65,7 +65,7 @@ func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop 
 func afterDelay(ctx context.Context, d time.Duration, f func()) (stop func()) {
 	active, cancel := context.WithCancel(context.Background())
 	detach := context.AfterFunc(ctx, func() {
-		if sleep.For(active, d); active.Err() == nil {
+		if sleep.For(active, d) {
 			f()
 		}
 	})

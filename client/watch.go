@@ -237,7 +237,7 @@ func (o *outageLog) begin() {
 	ctx, cancel := context.WithCancel(context.Background())
 	o.cancel = cancel
 	o.wg.Go(func() {
-		if sleep.For(ctx, outageLogDelay); ctx.Err() == nil {
+		if sleep.For(ctx, outageLogDelay) {
 			o.logged = true
 			o.logger.Warn("observer disconnected from the cluster", "connected", false)
 		}
