@@ -205,7 +205,7 @@ func (c *Cluster) AwaitWaiters(kind client.Kind, name string, n int) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	obj := core.Object{Kind: core.Kind(kind), Name: name}
-	if !c.anyNode(ctx, func(ctx context.Context, p *process) bool { return p.awaitWaiters(ctx, obj, n) }) {
+	if c.anyNode(ctx, func(ctx context.Context, p *process) bool { return p.awaitWaiters(ctx, obj, n) }) == nil {
 		c.t.Fatalf("coordtest: %v %s did not have %d waiters within %v", kind, name, n, waitTimeout)
 	}
 }
@@ -236,46 +236,37 @@ func (c *Cluster) KillLeader() *Node {
 // findLeader returns the leader, or nil if there is none before ctx is done.
 func (c *Cluster) findLeader(ctx context.Context) *Node {
 	for ctx.Err() == nil {
-		found := make(chan *Node, len(c.nodes))
 		search, cancel := context.WithTimeout(ctx, searchInterval)
-		c.anyNode(search, func(ctx context.Context, p *process) bool {
-			leading := p.awaitLeading(ctx)
-			if leading {
-				found <- p.node
-			}
-			return leading
-		})
+		n := c.anyNode(search, func(ctx context.Context, p *process) bool { return p.awaitLeading(ctx) })
 		cancel()
-		select {
-		case n := <-found:
+		if n != nil {
 			return n
-		default:
 		}
 	}
 	return nil
 }
 
-// anyNode calls f concurrently on every running, reachable node. It returns true once any call
-// succeeds, or false when ctx is done. It cancels and waits for the remaining calls before returning.
-func (c *Cluster) anyNode(ctx context.Context, f func(context.Context, *process) bool) bool {
+// anyNode calls f concurrently on every running, reachable node. It returns the first node for which f
+// succeeds, or nil when ctx is done. It cancels and waits for the remaining calls before returning.
+func (c *Cluster) anyNode(ctx context.Context, f func(context.Context, *process) bool) *Node {
 	ctx, cancel := context.WithCancel(ctx)
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
-	succeeded := make(chan struct{}, len(c.nodes))
+	succeeded := make(chan *Node, len(c.nodes))
 	for _, n := range c.nodes {
 		if p := n.running(); p != nil && !c.isUnreachable(n.name) {
 			calls.Go(func() {
 				if f(ctx, p) {
-					succeeded <- struct{}{}
+					succeeded <- n
 				}
 			})
 		}
 	}
 	select {
-	case <-succeeded:
-		return true
+	case n := <-succeeded:
+		return n
 	case <-ctx.Done():
-		return false
+		return nil
 	}
 }
