@@ -50,7 +50,7 @@ func quotaBugs() []bug {
 		{"quota-unlimited-waits", "a call parks without a check of the waits quota", quotaModel, []edit{{
 			admit, "case m.version < core.VersionOfExactLimits: //", "case true: //",
 		}}},
-		{"quota-before-upgrade", "the quota rules of version 10 apply in version 9", quotaModel, []edit{{
+		{"quota-before-upgrade", "the quota rules of version 10 apply in version 9", "internal/core/machine TestReleasedBehavior", []edit{{
 			admit, "exact := m.version >= core.VersionOfExactLimits", "exact := true",
 		}}},
 		{"quota-dead-letter-owner", "a dead letter is charged to the creator of its channel", quotaModel, []edit{{

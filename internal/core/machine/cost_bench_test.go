@@ -53,7 +53,7 @@ func BenchmarkMillionHoldsExpire(b *testing.B) {
 			}
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(before.Seconds()*1000, "version9-cpu-ms")
-			b.ReportMetric(after.Seconds()*1000, "version10-cpu-ms")
+			b.ReportMetric(after.Seconds()*1000, "batches-cpu-ms")
 			b.ReportMetric(before.Seconds()/after.Seconds(), "ratio")
 		})
 	}

@@ -62,7 +62,7 @@ func (h *history) drawChannelProperties(on core.Object) (capacity int64, codec s
 // drawChannelOp returns an acknowledgement, an end, a close, a resize or a deletion. If the session
 // holds an element, the op is mostly about it.
 func (h *history) drawChannelOp(s core.SessionID, seq, target core.Seq) machine.Op {
-	if h.version10 && h.intn(3) == 0 {
+	if h.batches && h.intn(3) == 0 {
 		return machine.Op{Seq: seq, Type: machine.OpSendAll, Batch: h.drawBatch()}
 	}
 	op := machine.Op{Seq: seq, On: h.drawObject(core.Channel)}
@@ -165,6 +165,6 @@ var mustReachChannels = []string{
 	"an element for the successor", "an element again", "a delivery again", "data again",
 	"change 8", "ending 8", "code 14", "described kind 8",
 	"returned behind the others", "returned behind an element of lower priority",
-	"a channel resized too early", "no channel resized", "a rendezvous resized", "sent because of a resize",
+	"no channel resized", "a rendezvous resized", "sent because of a resize",
 	"a channel has more than its capacity",
 }

@@ -10,7 +10,7 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// These are the random ops that need version 6.
+// These are the random ops of histories with a focus.
 
 // A focus is the subject of most ops of a history, so that its rare states are reached.
 type focus int
@@ -19,12 +19,12 @@ const (
 	onLimiters focus = iota + 1
 	onSemaphores
 	onRetries
-	onTimes // minimum holds, and results that expire
-	onVersion6
-	onKeys        // needs version 7
-	onRevocations // needs version 8
-	onQuotas      // and idle timeouts, which need version 9
-	onJobs        // failing and removed jobs, which need version 12
+	onTimes      // minimum holds, and results that expire
+	onScheduling // all of the above
+	onKeys
+	onRevocations
+	onQuotas // and idle timeouts
+	onJobs   // failing and removed jobs
 )
 
 // oneOf returns one of the values.
@@ -48,7 +48,7 @@ func (h *history) drawsOnFocus() bool {
 func (h *history) drawFocusedOp(s core.SessionID) machine.Op {
 	f := h.focus
 	switch f {
-	case onVersion6:
+	case onScheduling:
 		f = oneOf(h, onLimiters, onSemaphores, onRetries, onTimes)
 	case onQuotas:
 		f = oneOf(h, onLimiters, onSemaphores, onRetries, onRetries, onTimes, onKeys, onQuotas, onQuotas, onQuotas)
@@ -252,9 +252,9 @@ func (h *history) drawTimedOp(s core.SessionID) machine.Op {
 	return op
 }
 
-// mustReachVersion6 is mustReach for histories with a focus.
-var mustReachVersion6 = []string{
-	"refused before version 6", "slots by the upgrade", "an option that does not fit the arms",
+// mustReachScheduling is mustReach for histories with a focus.
+var mustReachScheduling = []string{
+	"upgraded while calls wait", "an option that does not fit the arms",
 
 	"took tokens", "took tokens, waited", "took tokens, in a select", "unary took tokens", "failed fast",
 	"other settings of a limiter", "more than the burst", "refused by a lower burst", "adjusted into debt",

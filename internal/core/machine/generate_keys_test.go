@@ -12,10 +12,10 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// These are the random ops and commands that need version 7.
+// These are the random ops and commands for the keys of Redis clients.
 
 var mustReachKeys = []string{
-	"refused before version 7", "key status 1", "key status 2", "key status 3",
+	"key status 1", "key status 2", "key status 3",
 	"verb 1, match 2", "verb 1, match 3", "verb 2, match 2", "verb 2, match 3", "verb 2, match 4", "verb 2, match 5",
 	"verb 3, match 2", "verb 3, match 3", "verb 3, match 4", "verb 3, match 5", "verb 4, match 2", "verb 4, match 3",
 	"verb 4, match 4", "verb 4, match 5", "verb 5, match 2", "verb 5, match 3", "verb 5, match 4", "verb 5, match 5",

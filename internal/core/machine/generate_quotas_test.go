@@ -22,7 +22,7 @@ func TestQuotasAgainstModel(t *testing.T) {
 		"proceeded at the quota for waits", "a select skipped an arm over its quota", "completed over the quota", "no quota for a place",
 		"within the overdraft of waits", "over the overdraft of waits",
 
-		"refused before version 9", "an invalid idle timeout",
+		"an invalid idle timeout",
 		"idle timeout restarted by a wait", "idle timeout restarted by a release", "idle timeout restarted by a map op",
 		"idle timeout restarted by a read", "idle timeout restarted by being in use",
 		"idle timeout dropped by a resize", "idle timeout dropped by a delete",

@@ -258,7 +258,7 @@ func (h *history) drawWait() machine.Wait {
 func (h *history) delegateSome(w *machine.Wait) {
 	a := &w.Arms[h.intn(len(w.Arms))]
 	switch {
-	case h.version10 && (a.On.Kind == core.Lock && !a.Shared && h.intn(5) == 0 || h.intn(100) == 0):
+	case h.batches && (a.On.Kind == core.Lock && !a.Shared && h.intn(5) == 0 || h.intn(100) == 0):
 		a.Notify = true
 	case h.intn(100) == 0:
 		a.Delegated = true

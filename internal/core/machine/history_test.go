@@ -31,8 +31,8 @@ type history struct {
 	oldAge  int
 
 	channelShare int   // one of this number of waits and ops is about channels; 0 is none
-	focus        focus // 0 if no op needs version 6
-	version10    bool  // some ops are bulk sends or set Arm.Notify
+	focus        focus // 0 for none
+	batches      bool  // some ops are bulk sends or set Arm.Notify
 
 	afterEntry func(increment int64, commands []machine.Command) // or nil
 }
@@ -58,18 +58,7 @@ func (h *history) run(entries int) {
 		h.channelShare = 0
 	}
 	h.apply(0, &machine.Bootstrap{Cluster: "c", Floor: core.Token(h.intn(1000))})
-	switch {
-	case h.intn(3) > 0:
-		h.apply(0, &machine.Upgrade{Version: machine.Version})
-	case h.focus == onQuotas:
-		h.apply(0, &machine.Upgrade{Version: oneOf[uint64](h, 8, 9, 9, 9)})
-	case h.focus == onJobs:
-		h.apply(0, &machine.Upgrade{Version: 11})
-	case h.focus == onKeys:
-		h.apply(0, &machine.Upgrade{Version: 6})
-	case h.focus != 0:
-		h.apply(0, &machine.Upgrade{Version: 5})
-	}
+	h.apply(0, &machine.Upgrade{Version: oneOf[uint64](h, core.OldestServed, machine.Version, machine.Version)})
 	for range entries {
 		h.step()
 	}
@@ -125,7 +114,7 @@ func (h *history) step() {
 		commands = h.addQuotasAndIdleTimeouts(commands)
 	}
 	h.apply(increment, commands...)
-	if h.focus == onKeys && h.model.version >= 7 && !h.model.undecided && h.intn(50) == 1 {
+	if h.focus == onKeys && !h.model.undecided && h.intn(50) == 1 {
 		h.checkRefusals()
 	}
 }
@@ -294,8 +283,6 @@ func (h *history) updateClients(results []any, events []machine.Event) {
 	for _, l := range h.model.limits {
 		if l.stored == 0 {
 			h.reached["resized, any limit"]++
-		} else if l.limit != l.stored {
-			h.reached["resized"]++
 		}
 	}
 }

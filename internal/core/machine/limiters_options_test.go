@@ -183,7 +183,7 @@ func TestRestoreAtAnyClock(t *testing.T) {
 	backups := [][]byte{writeSnapshot(t, machineOfVersion6(t))}
 	for seed := range testenv.Size(5, 20) {
 		h := newHistory(t, rand.New(rand.NewPCG(uint64(seed), 9)).IntN, map[string]int{})
-		h.focus = 1 + focus(seed)%onVersion6
+		h.focus = 1 + focus(seed)%onScheduling
 		h.run(60)
 		backups = append(backups, writeSnapshot(t, h.machine))
 	}

@@ -19,15 +19,10 @@ func (m *model) admit(w *machine.Wait) (r modelResult, overQuota []int) {
 		switch code, value := m.admitArm(w, a); {
 		case code == 0:
 			admitted = append(admitted, a)
-		case code == core.Limit && m.version >= 10 && len(w.Arms) > 1 && w.Commit != core.CommitAll:
+		case code == core.Limit && len(w.Arms) > 1 && w.Commit != core.CommitAll:
 			r, overQuota = overLimit(value), append(overQuota, i)
 		default:
 			return modelResult{code: code, value: value}, nil
-		}
-	}
-	if m.version < 10 && !w.Try {
-		if limit := m.lacksForWaiter(w.Arms, !w.Lineage.Empty()); limit != 0 {
-			return overLimit(limit), nil
 		}
 	}
 	if code, value := m.mismatches(admitted); code != 0 {

@@ -411,10 +411,6 @@ func (m *model) closeChan(s *modelSession, op *machine.Op) {
 func (m *model) resizeChan(s *modelSession, op *machine.Op) {
 	ch := m.findChannel(op.On)
 	switch {
-	case m.version < 4:
-		m.reached["a channel resized too early"]++
-		m.answer(s, op.Seq, core.Invalid, 1<<40)
-		return
 	case op.On.Name == "":
 		m.answer(s, op.Seq, core.Invalid, 256)
 		return

@@ -71,10 +71,7 @@ func (m *model) condWait(s *modelSession, op *machine.Op) {
 	m.ticket++
 	c := &modelCall{
 		s: s, seq: op.Seq, state: parked, arms: w.Arms, commit: w.Commit, prio: w.Priority, ticket: m.ticket,
-		since: m.clock, delay: w.LockDelay, note: w.Note, trace: w.Trace, namedHolds: keeps,
-	}
-	if m.version >= 11 {
-		c.delay = max(c.delay, h.delay)
+		since: m.clock, delay: max(w.LockDelay, h.delay), note: w.Note, trace: w.Trace, namedHolds: keeps,
 	}
 	if w.TimeLimit > 0 {
 		c.deadline = m.clock + w.TimeLimit

@@ -73,12 +73,6 @@ func (m *model) maxCapacity() int64 {
 	return 1_048_576
 }
 
-func (m *model) setWallTime(now int64) {
-	if m.version >= 9 {
-		m.epoch = now - m.clock/ms
-	}
-}
-
 func (m *model) wallTime() int64 {
 	if m.epoch == 0 {
 		return 0

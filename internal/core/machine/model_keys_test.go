@@ -28,11 +28,6 @@ type modelKey struct {
 func lockOf(name string) core.Object { return core.Object{Kind: core.Lock, Name: name} }
 
 func (m *model) applyKeyOp(s *modelSession, seq core.Seq, op *keyop.Op) {
-	if m.version < 7 {
-		m.reached["refused before version 7"]++
-		m.answer(s, seq, core.Invalid, 0)
-		return
-	}
 	keys, status := m.lookAtKeys(op)
 	m.reached[fmt.Sprintf("key status %d", status)]++
 	created := slices.DeleteFunc(slices.Clone(keys), func(k keyop.Key) bool { return !k.Applied || k.Holder != keyop.HolderNone })

@@ -129,7 +129,7 @@ func (m *model) finishLatchWait(c *modelCall, arm int) bool {
 		}
 		c.state = closed
 		r := modelResult{code: core.Done, value: done.how, arm: arm, data: done.data}
-		if waited && a.Side == core.SideNone && m.until(done.expires) != 0 && m.version >= 9 {
+		if waited && a.Side == core.SideNone && m.until(done.expires) != 0 {
 			r.expiresIn = 1
 			m.storeResult(c.s, c.seq, r)
 		} else {
@@ -249,11 +249,9 @@ func (m *model) returnBalances(s *modelSession) {
 	slices.Sort(groups)
 	for _, name := range slices.Compact(groups) {
 		on := core.Object{Kind: core.WaitGroup, Name: name}
-		before, lost := len(m.added), int64(0)
+		before := len(m.added)
 		m.added = slices.DeleteFunc(m.added, func(a modelAdded) bool { return a.s == s && a.on == on })
-		if m.version >= 11 {
-			lost = int64(before - len(m.added))
-		}
+		lost := int64(before - len(m.added))
 		if !m.isCut(on) {
 			m.cutGroups[on] = s.client
 		}
@@ -286,9 +284,8 @@ func (m *model) complete(s *modelSession, op *machine.Op) {
 		m.reached["a result too long"]++
 		m.answer(s, op.Seq, core.Invalid, 65536)
 		return
-	case m.rejectedBy(s, op, m.lacksToComplete(op.Value)):
-		return
 	}
+	m.reachedIf(m.lacks(quota.OnceBytes, len(op.Value)) != 0, "completed over the quota") // no test exhausts the overdraft
 	m.reached["completed"]++
 	m.reachedUnary(s, "unary completed")
 	if c.arm > 0 {

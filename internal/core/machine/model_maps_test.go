@@ -95,7 +95,7 @@ func (m *model) checkMapOp(on core.Object, op *table.Op) (core.Code, int64) {
 		return core.Invalid, 0
 	case len(op.Codec) > 64:
 		return core.Invalid, 64
-	case !keyless && (op.Key == "" && m.version < 4 || len(op.Key) > 1024):
+	case !keyless && len(op.Key) > 1024:
 		return core.Invalid, 1024
 	case len(op.Value) > 65536 || len(op.Old) > 65536:
 		return core.Invalid, 65536

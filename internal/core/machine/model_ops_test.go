@@ -15,16 +15,8 @@ func (m *model) execute(s *modelSession, op *machine.Op) {
 	}
 	m.caller, m.refusal, m.idleTimeout = s.client, "", op.IdleTimeout
 	switch {
-	case m.version < 10 && (op.Type == machine.OpSendAll || slices.ContainsFunc(op.Wait.Arms, func(a core.Arm) bool { return a.Notify })):
-		m.answer(s, op.Seq, core.Invalid, 0)
 	case m.version < 12 && (op.OverLimit || op.OmitReason || slices.ContainsFunc(op.Wait.Arms, isFresh)):
 		m.reached["refused before version 12"]++
-		m.answer(s, op.Seq, core.Invalid, 0)
-	case m.version < 6 && needsVersion6(op):
-		m.reached["refused before version 6"]++
-		m.answer(s, op.Seq, core.Invalid, 0)
-	case op.IdleTimeout != 0 && m.version < 9:
-		m.reached["refused before version 9"]++
 		m.answer(s, op.Seq, core.Invalid, 0)
 	case op.IdleTimeout != 0 && (op.IdleTimeout < 1_000*ms || op.IdleTimeout > 10*year):
 		m.reached["an invalid idle timeout"]++

@@ -3,14 +3,12 @@ package machine_test
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 )
 
-// This is the model of the upgrade to version 6, of the options that it adds to waits, and of minimum
-// holds (rule E1).
+// This is the model of the options of waits, and of minimum holds (rule E1).
 
 func done(value int64) modelResult { return modelResult{code: core.Done, value: value} }
 
@@ -22,35 +20,6 @@ func (m *model) answerOp(s *modelSession, op *machine.Op, r modelResult) {
 		m.storeResult(s, op.Seq, r)
 	} else {
 		m.answerResult(s, op.Seq, r)
-	}
-}
-
-func (m *model) upgrade(to uint64) {
-	from := m.version
-	if m.version = max(from, to); from >= 6 || to < 6 {
-		return
-	}
-	for _, c := range slices.SortedFunc(slices.Values(m.calls), func(a, b *modelCall) int { return a.id().Compare(b.id()) }) {
-		if c.state != held || !slices.ContainsFunc(c.arms, isSemaphore) {
-			continue
-		}
-		m.reached["slots by the upgrade"]++
-		if m.grantPermits(c); c.delayedUntil == 0 {
-			m.recordGrant(c, "")
-		}
-	}
-}
-
-// needsVersion6 reports whether an op uses anything that the protocol marks so.
-func needsVersion6(op *machine.Op) bool {
-	switch op.Type {
-	case machine.OpLimiter, machine.OpReleaseSlots, machine.OpNack, machine.OpSetPolicy, machine.OpRedrive:
-		return true
-	case machine.OpWait, machine.OpCondWait:
-		return op.Wait.Group != "" || op.Wait.MinHold != 0 || op.Wait.FailFast ||
-			slices.ContainsFunc(op.Wait.Arms, func(a core.Arm) bool { return isLimiter(a) || a.After != 0 })
-	default:
-		return op.Unused || op.Keep != 0 || op.On.Kind == core.Limiter
 	}
 }
 
@@ -84,7 +53,7 @@ func (m *model) letGo(c *modelCall, how machine.Ending) {
 		m.reached[fmt.Sprintf("before the minimum time, ending %d", how)]++
 		m.reachedUnary(c.s, "unary before the minimum time")
 	}
-	if how == machine.EndExpired || how == machine.EndReplaced || m.version >= 11 && (c.s.revoked || c.recalledUntil != 0) {
+	if how == machine.EndExpired || how == machine.EndReplaced || c.s.revoked || c.recalledUntil != 0 {
 		until = max(until, m.clock+c.delay)
 	}
 	switch {
@@ -104,7 +73,7 @@ func (m *model) letGo(c *modelCall, how machine.Ending) {
 // timeLeft returns what the retry of a request learns about the expiry of a once.
 func (m *model) timeLeft(r *modelRequest, arms []core.Arm) int64 {
 	for i, a := range arms {
-		if i == r.arm && a.On.Kind == core.Once && r.code == core.Done && m.version >= 6 {
+		if i == r.arm && a.On.Kind == core.Once && r.code == core.Done {
 			return m.until(cmp.Or(m.result(a.On), &modelDone{expires: m.clock + 1}).expires)
 		}
 	}

@@ -161,14 +161,11 @@ func (m *model) lacks(r quota.Resource, n int) int64 { return m.lacksToReplace(r
 
 // lacksToReplace is like lacks for a call that also removes a record of the given owner and size.
 func (m *model) lacksToReplace(r quota.Resource, n int, owner quota.Client, size int) int64 {
-	own, total := n, n
+	own := n
 	if owner == m.caller {
 		own -= size
 	}
-	if owner == m.caller || m.version >= 10 {
-		total -= size
-	}
-	u := m.exceeded(m.caller, r, own, total)
+	u := m.exceeded(m.caller, r, own, n-size)
 	if u.Limit != 0 {
 		m.refusal = u.Encode()
 	}
@@ -230,10 +227,8 @@ func (m *model) jobsOfCaller() (n int64) {
 
 // lacksToPark checks a call that has to wait, and would keep the given holds.
 func (m *model) lacksToPark(arms []core.Arm, holds []core.ID) int64 {
-	if m.version >= 10 {
-		if limit := m.lacksForWaiter(arms, len(holds) > 0); limit != 0 {
-			return limit
-		}
+	if limit := m.lacksForWaiter(arms, len(holds) > 0); limit != 0 {
+		return limit
 	}
 	return m.lacks(quota.WaitingBytes, valueSize(arms))
 }
@@ -246,16 +241,6 @@ func (m *model) lacksToRun(once core.Object) int64 {
 		return limit
 	}
 	return m.lacks(quota.OnceBytes, 65536)
-}
-
-// lacksToComplete checks the result of a once. No history exhausts the overdraft of version 10.
-func (m *model) lacksToComplete(result string) int64 {
-	limit := m.lacks(quota.OnceBytes, len(result))
-	if limit != 0 && m.version >= 10 {
-		m.reached["completed over the quota"]++
-		return 0
-	}
-	return limit
 }
 
 func (m *model) lacksToAdd(s *modelSession, on core.Object) int64 {
@@ -294,7 +279,7 @@ func (m *model) lacksForChannel(a core.Arm) int64 {
 
 // lacksToSend checks an element of the given size, and applies the overdraft for jobs (rule Q7).
 func (m *model) lacksToSend(to *modelChan, size int) int64 {
-	if m.version < 11 || m.jobsOfCaller() == 0 {
+	if m.jobsOfCaller() == 0 {
 		return m.lacks(quota.ChannelBytes, size)
 	}
 	const r = quota.ChannelBytes
@@ -320,14 +305,6 @@ func (m *model) lacksToSend(to *modelChan, size int) int64 {
 	}
 	m.refusal = over.Encode()
 	return over.Limit
-}
-
-// sessionClient returns the client that is charged for a new session.
-func (m *model) sessionClient(c quota.Client) quota.Client {
-	if m.version < 9 {
-		return quota.Nobody
-	}
-	return c
 }
 
 // checkKeyQuotas checks whether a Redis client may have n more keys or places.

@@ -50,7 +50,7 @@ func (s *modelSession) oldData() (old []*modelRequest, size int64) {
 
 func (m *model) trimData() {
 	budget := cmp.Or(m.quotas[quota.Cluster].Limits[quota.ResultBytes], never) / 8
-	for m.version >= 11 {
+	for {
 		var victim *modelRequest
 		var total, largest int64
 		for _, s := range m.sessions {

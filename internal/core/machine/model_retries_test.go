@@ -98,7 +98,7 @@ func (m *model) returnElement(c *modelCall, why machine.Ending) {
 		m.reached["a removed element was dropped"]++
 		ch.elements = slices.Delete(ch.elements, i, i+1)
 		return
-	case c.unused && (m.version >= 9 || ch.policy != core.RetryPolicy{}):
+	case c.unused:
 		m.reached["returned unused"]++
 		e.attempts--
 	case m.wasUnresponsive(c, why):
@@ -141,7 +141,7 @@ func (m *model) failAttempt(ch *modelChan, e *modelElement, c *modelCall, why ma
 		m.reached[fmt.Sprintf("backoff after attempt %d", e.attempts)]++
 		e.due = m.clock + min(p.Backoff<<min(e.attempts-1, 32), cmp.Or(p.MaxBackoff, year))
 		ch.move(e, ch)
-	case e.attempts > 1 && m.version >= 4:
+	case e.attempts > 1:
 		m.reached["returned behind the others"]++
 		ch.move(e, ch)
 		for _, other := range ch.buffer() {

@@ -17,8 +17,6 @@ func (m *model) revokeHold(r *machine.RevokeHold) {
 	})
 	var out machine.RevokeHoldResult
 	switch {
-	case m.version < 8:
-		out.Code = core.Invalid
 	case i < 0:
 		out.Code = core.NotFound
 	case m.calls[i].s.ttl == 0 && !r.Now:

@@ -37,7 +37,7 @@ func beforeAt(on core.Object, a, b *modelCall) int {
 func (m *model) assignRounds(c *modelCall) {
 	c.rounds = map[core.Object]int{}
 	for _, a := range c.arms {
-		if !isSemaphore(a) || m.version < 6 {
+		if !isSemaphore(a) {
 			continue
 		}
 		level := modelLevel{a.On, c.prio}
@@ -92,7 +92,7 @@ func (m *model) moveUp() {
 func (m *model) grantPermits(c *modelCall) {
 	c.slots = map[core.Object][]int64{}
 	for _, a := range c.arms {
-		if !isSemaphore(a) || m.version < 6 {
+		if !isSemaphore(a) {
 			continue
 		}
 		level := modelLevel{a.On, c.prio}
@@ -161,15 +161,12 @@ func (m *model) resize(s *modelSession, op *machine.Op) {
 		if m.rejectedBy(s, op, m.lacksOne(quota.Semaphores)) {
 			return
 		}
-		l = &modelLimit{stored: op.N, owner: m.caller}
+		l = &modelLimit{owner: m.caller}
 		m.limits[op.On] = l
 	}
 	m.dropIdleTimeout(op.On, "a resize")
 	lower := op.N < l.limit
-	l.limit = op.N
-	if m.version >= 4 {
-		l.stored = 0
-	}
+	l.limit, l.stored = op.N, 0
 	for _, c := range m.queue(op.On) {
 		if slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == op.On && a.N > op.N }) {
 			m.cancelWait(c, "a resize")

@@ -13,7 +13,7 @@ import (
 
 // This is the model of bulk sends, and their generator.
 
-func TestVersion10AgainstModel(t *testing.T) {
+func TestBatchesAgainstModel(t *testing.T) {
 	seen, histories := map[string]int{}, *seeds/2
 	missing := []string{
 		"batch sent", "batch cut by a full channel", "batch cut by a rejection", "batch rejected", "batch met a receiver",
@@ -25,7 +25,7 @@ func TestVersion10AgainstModel(t *testing.T) {
 	for seed := uint64(0); seed < histories || seed < 3000 && len(missing) > 0; seed++ { // some states are rare
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, rand.New(rand.NewPCG(seed, 10)).IntN, seen)
-			h.version10, h.focus = true, []focus{0, onQuotas, 0, onRetries, 0, onTimes, 0, onKeys}[seed%8]
+			h.batches, h.focus = true, []focus{0, onQuotas, 0, onRetries, 0, onTimes, 0, onKeys}[seed%8]
 			h.run(150)
 		})
 		missing = slices.DeleteFunc(missing, func(state string) bool { return seen[state] > 0 })

@@ -138,7 +138,7 @@ func (m *model) openSession(a *machine.Attach) {
 	}
 	s := &modelSession{
 		id: core.SessionID(len(m.sessions) + 1), secret: a.Secret, instance: a.Instance,
-		epoch: a.Epoch, ttl: a.TTL, renewedAt: m.clock, metadata: a.Metadata, client: m.sessionClient(a.Client),
+		epoch: a.Epoch, ttl: a.TTL, renewedAt: m.clock, metadata: a.Metadata, client: a.Client,
 	}
 	m.sessions = append(m.sessions, s)
 	m.record("attached %v to %d/%d last %d replaced %d gone %v %v", s.id, a.Instance, a.Epoch, 0, last, gone, left)
@@ -312,7 +312,7 @@ func (m *model) openUnary(o *machine.Open) {
 	}
 	s := &modelSession{
 		id: core.SessionID(len(m.sessions) + 1), secret: o.Secret, ttl: o.TTL, renewedAt: m.clock, metadata: o.Metadata,
-		unary: true, forgotten: map[string]bool{}, usedUntil: map[string]int64{}, client: m.sessionClient(o.Client),
+		unary: true, forgotten: map[string]bool{}, usedUntil: map[string]int64{}, client: o.Client,
 	}
 	m.sessions = append(m.sessions, s)
 	m.record("opened %+v", machine.OpenResult{Session: s.id})
@@ -350,9 +350,9 @@ func (m *model) applyCall(c *machine.Call) {
 		m.record("called %+v", machine.CallResult{Refusal: machine.RefusedForgottenID})
 	case c.Op.Type == machine.OpEnd:
 		m.record("called %+v", machine.CallResult{Code: core.Done})
-		m.endRequest(s, c.Request, r, c.Op.Unused && m.version >= 6)
+		m.endRequest(s, c.Request, r, c.Op.Unused)
 	case r != nil && r.effect != "" && r.effect != effectOf(c),
-		r != nil && r.effect == "" && !r.ended && m.version >= 11 && !m.repeats(m.call(s, r.seq), r.wait, c.Op.Wait):
+		r != nil && r.effect == "" && !r.ended && !m.repeats(m.call(s, r.seq), r.wait, c.Op.Wait):
 		m.record("called %+v", machine.CallResult{Refusal: machine.RefusedReusedID})
 	case r != nil:
 		m.record("called %+v", machine.CallResult{})
@@ -360,7 +360,7 @@ func (m *model) applyCall(c *machine.Call) {
 	case m.version >= 12 && s.revoked && acquires(c.Op.Wait.Arms):
 		m.reached["acquisition in a revoked session"]++
 		m.record("called %+v", machine.CallResult{Refusal: machine.RefusedRevoked})
-	case c.Op.Type == machine.OpWait && m.version >= 9 && s.revoked && !slices.ContainsFunc(m.calls, func(o *modelCall) bool {
+	case c.Op.Type == machine.OpWait && s.revoked && !slices.ContainsFunc(m.calls, func(o *modelCall) bool {
 		return o.s == s && (o.state == parked || o.state == held) && o.delayedUntil == 0
 	}):
 		m.record("called %+v", machine.CallResult{Refusal: machine.RefusedRevoked})

@@ -135,6 +135,8 @@ type modelCall struct {
 	releasesSeen []modelRelease // while it waited, in this entry
 }
 
+func isParked(c *modelCall) bool { return c.state == parked }
+
 // A modelRelease is the end of a hold while a call waits.
 type modelRelease struct {
 	on    core.Object
@@ -255,13 +257,12 @@ func (m *model) apply(index uint64, increment int64, commands []machine.Command)
 		case *machine.Bootstrap:
 			m.token = max(m.token, c.Floor)
 		case *machine.Upgrade:
-			m.upgrade(c.Version)
+			m.reachedIf(c.Version > m.version && slices.ContainsFunc(m.calls, isParked), "upgraded while calls wait")
+			m.version = max(m.version, c.Version)
 		case *machine.SetQuota:
-			if m.version >= 9 {
-				m.quotas[c.Client] = c.Quota
-			}
+			m.quotas[c.Client] = c.Quota
 		case *machine.WallTime:
-			m.setWallTime(c.Now)
+			m.epoch = c.Now - m.clock/ms
 		case *machine.RemoveJob:
 			m.record("removed %d", m.removeJob(c))
 		case *machine.Attach:

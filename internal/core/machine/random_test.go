@@ -12,7 +12,7 @@ import (
 var mustReach = slices.Concat(
 	[]string{
 		"attached", "replaced", "old epoch", "two sessions ended in one entry", "later arm",
-		"lock-delay", "parked LockAll", "resized", "resized, any limit", "restored", "forgotten",
+		"lock-delay", "parked LockAll", "resized, any limit", "restored", "forgotten",
 		"forgotten after a lock-delay longer than the grace", "replaced with a lock-delay",
 		"refused by a resize", "granted by a resize", "recalled when granted", "joined",
 		"granted again", "granted again, a later arm", "result again", "described holders and waiters",
@@ -57,9 +57,9 @@ var seeds = flag.Uint64("seeds", 150, "how many random histories each comparison
 // The machine and the model give the same answers in random histories.
 func TestMachineAgainstModel(t *testing.T) { compareWithModel(t, *seeds, mustReach, 0) }
 
-// The same holds for histories that use what version 6 adds, some of them before the upgrade.
-func TestVersion6AgainstModel(t *testing.T) {
-	compareWithModel(t, *seeds, mustReachVersion6, onLimiters, onSemaphores, onRetries, onTimes, onVersion6, onSemaphores, onRetries)
+// The same holds for histories that use limiters, slots, groups, retries and timers.
+func TestSchedulingAgainstModel(t *testing.T) {
+	compareWithModel(t, *seeds, mustReachScheduling, onLimiters, onSemaphores, onRetries, onTimes, onScheduling, onSemaphores, onRetries)
 }
 
 // The same holds for histories with the keys of Redis clients.
@@ -116,7 +116,7 @@ func FuzzApply(f *testing.F) {
 		h := newHistory(t, intn, map[string]int{})
 		h.focus = focus(intn(int(onJobs) + 1))
 		h.run(0)
-		h.version10 = true
+		h.batches = true
 		for range 150 {
 			if len(choices) == 0 {
 				return

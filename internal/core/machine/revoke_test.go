@@ -12,7 +12,7 @@ import (
 // These are the random commands, the encodings and the snapshot for what version 8 adds.
 
 var mustReachRevocations = []string{
-	"revoke hold: code 2", "revoke hold: code 3", "revoke hold: code 5", "revoke hold: code 9",
+	"revoke hold: code 2", "revoke hold: code 3", "revoke hold: code 9",
 	"revoked a hold of kind 1", "revoked a hold of kind 2", "revoked a hold of kind 3", "revoked a hold of kind 5", "revoked a hold of kind 8",
 	"revoked in its delay, now true, session ended true", "revoked in its delay, now false, session ended true",
 	"revoked in its delay, now true, session ended false", "key revoked at once", "revoked again",
