@@ -52,8 +52,8 @@ func TestLongCycle(t *testing.T) {
 		}
 	}
 	cycle := events[0].Cycle
-	if events[0].Code != core.Deadlock || len(cycle) != 32 || cycleLength(cycle) != n || cycle[30].Skipped != n-32 {
-		t.Fatalf("code %d, a cycle of %d waits, %d of them described", events[0].Code, cycleLength(cycle), len(cycle))
+	if events[0].Code != core.Deadlock || len(cycle) != 32 || CycleLength(cycle) != n || cycle[30].Skipped != n-32 {
+		t.Fatalf("code %d, a cycle of %d waits, %d of them described", events[0].Code, CycleLength(cycle), len(cycle))
 	}
 	if cycle[0].ID.Seq != 2*n || cycle[1].ID.Seq != n+1 || cycle[31].ID.Seq != 2*n-1 {
 		t.Errorf("the cycle goes from %v to %v, and ends with %v", cycle[0].ID, cycle[1].ID, cycle[31].ID)

@@ -27,7 +27,9 @@ func TestDeadlocksAreExactWithGroups(t *testing.T) {
 	)
 }
 
-func (c *worldCall) wantsPermits() bool { return !c.holds && slices.ContainsFunc(c.arms, isSemaphore) }
+func (c *worldCall) wantsPermits() bool {
+	return !c.holds && slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On.Kind == core.Semaphore })
+}
 
 // aheadOf reports whether a wait is ahead of another one in the queue of an object.
 func (c *worldCall) aheadOf(o *worldCall, on core.Object) bool {

@@ -6,6 +6,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // A fakeCaller has a session without a stream. It remembers its calls, so that it can repeat them.
@@ -98,8 +99,8 @@ func (h *history) drawNewCall(c *fakeCaller) machine.Call {
 			out.Op = h.drawOtherOp(c.id, 0, 0)
 		}
 	}
-	if s := h.model.session(c.id); s != nil {
-		if name := s.requestID(out.Op.Target); name != "" {
+	if s := h.model.Session(c.id); s != nil {
+		if name := s.RequestID(out.Op.Target); name != "" {
 			out.Target = name
 		}
 	}
@@ -140,4 +141,34 @@ func (h *history) drawManyCalls() (out []machine.Command) {
 		out = append(out, &call)
 	}
 	return out
+}
+
+// drawLineage returns a lineage, mostly with holds of the same session.
+func (h *history) drawLineage(s core.SessionID) *waitqueue.Lineage {
+	if h.intn(3) == 0 {
+		return nil
+	}
+	l := &waitqueue.Lineage{}
+	if h.intn(2) == 0 {
+		l.Site = fmt.Sprint("a.go:", h.intn(99))
+	}
+	for _, c := range h.model.Calls {
+		if c.State == Held && (c.Session.ID == s && h.intn(8) > 0 || h.intn(20) == 0) {
+			l.Holds = append(l.Holds, waitqueue.NamedHold{ID: c.ID(), Site: fmt.Sprint("b.go:", h.intn(99))})
+		}
+	}
+	switch h.intn(60) {
+	case 0:
+		l.Holds = append(l.Holds, waitqueue.NamedHold{ID: core.ID{Session: s, Seq: core.Seq(h.intn(9))}})
+	case 1:
+		l.Site = strings.Repeat("s", 257)
+	case 2:
+		for n := range 65 - h.intn(2) {
+			l.Holds = append(l.Holds, waitqueue.NamedHold{ID: core.ID{Session: 1 << 40, Seq: core.Seq(n + 1)}})
+		}
+	}
+	if l.Empty() {
+		return nil
+	}
+	return l
 }

@@ -2,8 +2,10 @@ package machine_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"testing"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
@@ -48,9 +50,9 @@ func (h *history) drawChannelProperties(on core.Object) (capacity int64, codec s
 	if h.intn(6) == 0 {
 		codec = "json"
 	}
-	if ch := h.model.findChannel(on); ch != nil && h.intn(12) > 0 {
-		if capacity = ch.capacity; h.intn(8) > 0 {
-			codec = ch.codec
+	if ch := h.model.FindChannel(on); ch != nil && h.intn(12) > 0 {
+		if capacity = ch.Capacity; h.intn(8) > 0 {
+			codec = ch.Codec
 		}
 	}
 	if h.intn(5) == 0 {
@@ -69,11 +71,11 @@ func (h *history) drawChannelOp(s core.SessionID, seq, target core.Seq) machine.
 	switch n := h.intn(20); {
 	case n < 12:
 		op = machine.Op{Seq: seq, Type: machine.OpAck, Target: target}
-		delivered := func(c *modelCall) bool {
-			return c.s.id == s && c.state == held && isChan(c.arms[0].On.Kind)
+		delivered := func(c *Call) bool {
+			return c.Session.ID == s && c.State == Held && c.Arms[0].On.Kind == core.Channel
 		}
-		if i := slices.IndexFunc(h.model.calls, delivered); i >= 0 && h.intn(8) > 0 {
-			if op.Target = h.model.calls[i].seq; h.intn(3) == 0 {
+		if i := slices.IndexFunc(h.model.Calls, delivered); i >= 0 && h.intn(8) > 0 {
+			if op.Target = h.model.Calls[i].Seq; h.intn(3) == 0 {
 				op.Type = machine.OpEnd
 			}
 		}
@@ -89,9 +91,9 @@ func (h *history) drawChannelOp(s core.SessionID, seq, target core.Seq) machine.
 		op.Type, op.N = machine.OpResize, int64(h.intn(6))
 	default:
 		op.Type = machine.OpDelete
-		for _, ch := range h.model.allChannels {
-			if ch.closed && h.intn(2) == 0 {
-				op.On = ch.on
+		for _, ch := range h.model.Channels {
+			if ch.Closed && h.intn(2) == 0 {
+				op.On = ch.On
 			}
 		}
 	}
@@ -117,7 +119,7 @@ func (h *history) drawChannelCrowd() (out []machine.Command) {
 	}
 	for _, x := range out {
 		ops := x.(*machine.Frame).Ops
-		if a := &ops[len(ops)-1].Wait.Arms[0]; isChan(a.On.Kind) && h.intn(6) == 0 {
+		if a := &ops[len(ops)-1].Wait.Arms[0]; a.On.Kind == core.Channel && h.intn(6) == 0 {
 			a.Limit = capacity
 		}
 	}
@@ -167,4 +169,39 @@ var mustReachChannels = []string{
 	"returned behind the others", "returned behind an element of lower priority",
 	"no channel resized", "a rendezvous resized", "sent because of a resize",
 	"a channel has more than its capacity",
+}
+
+func TestBatchesAgainstModel(t *testing.T) {
+	seen, histories := map[string]int{}, *seeds/2
+	missing := []string{
+		"batch sent", "batch cut by a full channel", "batch cut by a rejection", "batch rejected", "batch met a receiver",
+		"notified", "wanted at the grant", "notification refused",
+	}
+	if testing.Short() {
+		histories, missing = 4, nil
+	}
+	for seed := uint64(0); seed < histories || seed < 3000 && len(missing) > 0; seed++ { // some states are rare
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			h := newHistory(t, rand.New(rand.NewPCG(seed, 10)).IntN, seen)
+			h.batches, h.focus = true, []focus{0, onQuotas, 0, onRetries, 0, onTimes, 0, onKeys}[seed%8]
+			h.run(150)
+		})
+		missing = slices.DeleteFunc(missing, func(state string) bool { return seen[state] > 0 })
+	}
+	if len(missing) > 0 {
+		t.Errorf("no history has reached these states: %q", missing)
+	}
+}
+
+func (h *history) drawBatch() *machine.Batch {
+	on := h.drawObject(core.Channel)
+	b := &machine.Batch{Channel: on.Name, Priority: oneOf[int32](h, 0, 0, 1, -1), After: oneOf[int64](h, 0, 0, 0, 0, 500*ms)}
+	b.Capacity, b.Codec = h.drawChannelProperties(on)
+	for range h.intn(6) {
+		b.Elements = append(b.Elements, fmt.Sprint("b ", h.intn(1000)))
+	}
+	if h.intn(10) == 0 {
+		b.Elements = slices.Insert(b.Elements, h.intn(len(b.Elements)+1), strings.Repeat("v", 65537))
+	}
+	return b
 }

@@ -59,7 +59,7 @@ func (h *history) drawFocusedOp(s core.SessionID) machine.Op {
 	}
 	switch {
 	case h.intn(7) == 0:
-		return machine.Op{Type: machine.OpEnd, Target: h.drawOwnCall(s, oneOf(h, parked, held), 0).seq, Unused: h.intn(4) == 0}
+		return machine.Op{Type: machine.OpEnd, Target: h.drawOwnCall(s, oneOf(h, Parked, Held), 0).Seq, Unused: h.intn(4) == 0}
 	case f == onQuotas:
 		return h.drawGrowth()
 	case f == onKeys:
@@ -76,13 +76,13 @@ func (h *history) drawFocusedOp(s core.SessionID) machine.Op {
 
 // drawOwnCall returns a call of a session in a state, mostly for the given kind; 0 stands for any. If
 // there is none, the result has the seq 0.
-func (h *history) drawOwnCall(s core.SessionID, state callState, kind core.Kind) *modelCall {
+func (h *history) drawOwnCall(s core.SessionID, state CallState, kind core.Kind) *Call {
 	kind = mostly(h, kind, 0)
-	calls := slices.DeleteFunc(slices.Clone(h.model.calls), func(c *modelCall) bool {
-		return c.s.id != s || c.state != state || kind != 0 && c.arms[0].On.Kind != kind
+	calls := slices.DeleteFunc(slices.Clone(h.model.Calls), func(c *Call) bool {
+		return c.Session.ID != s || c.State != state || kind != 0 && c.Arms[0].On.Kind != kind
 	})
 	if len(calls) == 0 {
-		return &modelCall{}
+		return &Call{}
 	}
 	return oneOf(h, calls...)
 }
@@ -119,8 +119,8 @@ func (h *history) drawLimiterArm() core.Arm {
 		On: core.Object{Kind: core.Limiter, Name: mostly(h, "a", "b", "c", "")},
 		N:  mostly(h, oneOf[int64](h, 1, 1, 2, 3), 0, 9), Rate: mostly(h, h.drawRate(), 0), Limit: mostly(h, int64(2+h.intn(4)), 0, -2),
 	}
-	if l := h.model.limiters[a.On]; l != nil && h.intn(10) > 0 {
-		a.Rate, a.Limit = l.rate, l.burst
+	if l := h.model.Limiters[a.On]; l != nil && h.intn(10) > 0 {
+		a.Rate, a.Limit = l.Rate, l.Burst
 	}
 	if h.intn(5) == 0 {
 		a.Rate, a.Limit = 0, core.AnyCapacity
@@ -144,9 +144,9 @@ func (h *history) drawLimiterOp(s core.SessionID) machine.Op {
 	case n < 17:
 		o.Verb, o.Tokens = mostly(h, machine.LimiterReserve, 0, 5), a.N
 	case n < 20:
-		o.Verb, o.Reservation = machine.LimiterCancel, mostly(h, reservationName(h.model.ticket), "short")
-		if l := h.model.limiters[a.On]; l != nil && len(l.reservations) > 0 {
-			o.Reservation = reservationName(oneOf(h, l.reservations...).ticket)
+		o.Verb, o.Reservation = machine.LimiterCancel, mostly(h, ReservationName(h.model.Ticket), "short")
+		if l := h.model.Limiters[a.On]; l != nil && len(l.Reservations) > 0 {
+			o.Reservation = ReservationName(oneOf(h, l.Reservations...).Ticket)
 		}
 	case n < 23:
 		o.Verb, o.Tokens = machine.LimiterAdjust, int64(h.intn(10)-6)
@@ -158,18 +158,18 @@ func (h *history) drawLimiterOp(s core.SessionID) machine.Op {
 
 func (h *history) drawSemaphoreOp(s core.SessionID) machine.Op {
 	on := core.Object{Kind: core.Semaphore, Name: mostly(h, "a", "b")}
-	c := h.drawOwnCall(s, held, core.Semaphore)
+	c := h.drawOwnCall(s, Held, core.Semaphore)
 	switch n := h.intn(20); {
 	case n == 0:
 		return machine.Op{Type: machine.OpResize, On: on, N: int64(2 + h.intn(5))}
 	case n < 3:
 		return machine.Op{Type: machine.OpDescribe, On: on}
 	case n < 5:
-		return releaseOp(c.seq, 1)
-	case n < 10 && len(c.slots[on]) > 0:
-		op := machine.Op{Type: machine.OpReleaseSlots, Target: c.seq}
+		return releaseOp(c.Seq, 1)
+	case n < 10 && len(c.Slots[on]) > 0:
+		op := machine.Op{Type: machine.OpReleaseSlots, Target: c.Seq}
 		for range oneOf(h, 1, 1, 1, 2, 0) {
-			op.Slots = append(op.Slots, mostly(h, oneOf(h, c.slots[on]...), -1, 0, 1))
+			op.Slots = append(op.Slots, mostly(h, oneOf(h, c.Slots[on]...), -1, 0, 1))
 		}
 		return op
 	}
@@ -207,10 +207,10 @@ func (h *history) drawRetryOp(s core.SessionID) machine.Op {
 	if capacity == 0 {
 		capacity = mostly[int64](h, 4, 0)
 	}
-	switch n, c := h.intn(30), h.drawOwnCall(s, held, core.Channel); {
-	case c.seq != 0 && h.intn(2) == 0:
+	switch n, c := h.intn(30), h.drawOwnCall(s, Held, core.Channel); {
+	case c.Seq != 0 && h.intn(2) == 0:
 		reason := mostly(h, fmt.Sprint("reason ", n), "", "send: the cluster is low on memory", strings.Repeat("r", 1025))
-		return mostly(h, machine.Op{Type: machine.OpNack, Target: c.seq, Value: reason, Permanent: n < 5}, ackOp(c.seq))
+		return mostly(h, machine.Op{Type: machine.OpNack, Target: c.Seq, Value: reason, Permanent: n < 5}, ackOp(c.Seq))
 	case n < 8:
 		a := sendArm(name, fmt.Sprint("v ", h.intn(1000)), capacity)
 		a.Codec, a.After = codec, mostly(h, oneOf(h, 0, 0, 100*ms, 900*ms), -1)
@@ -239,9 +239,9 @@ func (h *history) drawRetryOp(s core.SessionID) machine.Op {
 
 func (h *history) drawTimedOp(s core.SessionID) machine.Op {
 	duration := int64(1+h.intn(15)) * 100 * ms
-	switch n, c := h.intn(10), h.drawOwnCall(s, held, core.Once); {
-	case c.seq != 0 && n < 6:
-		return machine.Op{Type: machine.OpComplete, Target: c.seq, N: 1, Value: "result", Keep: mostly(h, duration, 0, -1, 11*year)}
+	switch n, c := h.intn(10), h.drawOwnCall(s, Held, core.Once); {
+	case c.Seq != 0 && n < 6:
+		return machine.Op{Type: machine.OpComplete, Target: c.Seq, N: 1, Value: "result", Keep: mostly(h, duration, 0, -1, 11*year)}
 	case n < 3:
 		return h.drawWaitFor(s, core.Arm{On: h.drawObject(core.Once), N: 1})
 	case n < 4:

@@ -37,7 +37,7 @@ func (h *history) drawKeyCall(s core.SessionID) machine.Op {
 	if h.intn(5) > 0 {
 		return machine.Op{Type: machine.OpKey, KeyOp: h.drawKeyOp()}
 	}
-	op := h.drawWaitFor(s, core.Arm{On: lockOf(h.drawLockName()), N: 1, Shared: h.intn(3) == 0})
+	op := h.drawWaitFor(s, core.Arm{On: object(core.Lock, h.drawLockName()), N: 1, Shared: h.intn(3) == 0})
 	if h.delegateSome(&op.Wait); len(op.Wait.Arms) > 1 && h.intn(2) == 0 {
 		op.Wait.Priority = -1
 	}
@@ -52,7 +52,7 @@ func (h *history) drawKeyOp() *keyop.Op {
 	op := &keyop.Op{
 		Verb:  oneOf(h, keyop.Take, keyop.Take, keyop.Take, keyop.ExtendTo, keyop.ExtendBy, keyop.Read, keyop.Free, keyop.Undo),
 		Names: []string{h.drawLockName()}, Match: keyop.Match(1 + h.intn(5)), Value: oneOf(h, "1", "1", "12", "2", ""),
-		TTL: mostly(h, time.Duration(h.intn(12))*200*time.Millisecond, time.Millisecond, maxKeyTTL),
+		TTL: mostly(h, time.Duration(h.intn(12))*200*time.Millisecond, time.Millisecond, keyop.MaxTTL),
 		All: h.intn(3) == 0, Reveal: h.intn(4) == 0, SetValue: h.intn(4) == 0,
 		Owner: oneOf(h, "ann", "ann", "ann", ""), Client: oneOf(h, "c1", "c2", ""), Metadata: fmt.Sprint("redis-", h.intn(9)),
 	}
@@ -60,10 +60,10 @@ func (h *history) drawKeyOp() *keyop.Op {
 		return &keyop.Op{Verb: keyop.Undo, Sessions: h.drawKeySessions()}
 	}
 	op.Compare = op.Value
-	if all := h.model.keySessions(); len(all) > 0 && h.intn(3) > 0 {
-		key := oneOf(h, all...).key
-		if op.Names[0], op.Compare = key.lock, key.value; key.place {
-			op.Value = key.value
+	if all := h.model.KeySessions(); len(all) > 0 && h.intn(3) > 0 {
+		key := oneOf(h, all...).Key
+		if op.Names[0], op.Compare = key.Lock, key.Value; key.Place {
+			op.Value = key.Value
 		}
 	}
 	for h.intn(4) == 3 {
@@ -102,7 +102,7 @@ func (h *history) spoilKeyOp(op *keyop.Op) {
 	case 4:
 		op.Names = nil
 	case 5:
-		op.TTL = oneOf(h, -1, time.Millisecond-1, maxKeyTTL+1)
+		op.TTL = oneOf(h, -1, time.Millisecond-1, keyop.MaxTTL+1)
 	case 6:
 		op.If = keyop.Condition(h.intn(18))
 	case 7:
@@ -117,10 +117,10 @@ func (h *history) spoilKeyOp(op *keyop.Op) {
 // drawKeySessions returns one to three sessions, mostly live key sessions.
 func (h *history) drawKeySessions() (ids []core.SessionID) {
 	for range 1 + h.intn(3) {
-		if all := h.model.keySessions(); len(all) > 0 && h.intn(3) > 0 {
-			ids = append(ids, oneOf(h, all...).id)
+		if all := h.model.KeySessions(); len(all) > 0 && h.intn(3) > 0 {
+			ids = append(ids, oneOf(h, all...).ID)
 		} else {
-			ids = append(ids, core.SessionID(h.intn(len(h.model.sessions)+2)))
+			ids = append(ids, core.SessionID(h.intn(int(h.model.LastSession)+2)))
 		}
 	}
 	return ids
@@ -129,7 +129,7 @@ func (h *history) drawKeySessions() (ids []core.SessionID) {
 // drawKeyCommand returns a command that names key sessions. A key session has the secret zero.
 func (h *history) drawKeyCommand() machine.Command {
 	ids := h.drawKeySessions()
-	if s := h.model.session(ids[0]); s == nil || s.key == nil || h.intn(3) == 0 {
+	if s := h.model.Session(ids[0]); s == nil || s.Key == nil || h.intn(3) == 0 {
 		return &machine.EndPlaces{Sessions: ids}
 	}
 	h.reached["a command for a key session"]++
@@ -166,7 +166,7 @@ func (h *history) drawPlaceDeadlock() machine.Command {
 // op must have an effect, or polling would make the log grow.
 func (h *history) checkRefusals() {
 	with, without := h.restore(h.machine.Snapshot()), h.restore(h.machine.Snapshot())
-	s := core.SessionID(len(h.model.sessions) + 1)
+	s := h.model.LastSession + 1
 	for _, m := range []*machine.Machine{with, without} {
 		m.Apply(h.index, 0, []machine.Command{&machine.Attach{Instance: 1, Epoch: 1, TTL: minute}})
 	}
@@ -179,7 +179,7 @@ func (h *history) checkRefusals() {
 		if with.Hash() != hash {
 			h.tb.Fatalf("entry %d: CheckKeyOp of %+v has changed the state", h.index, op)
 		}
-		op.Queue = op.Queue && !validKeyOp(op)
+		op.Queue = op.Queue && !op.Valid()
 		apply := func(m *machine.Machine, op machine.Op) []machine.Event {
 			op.Seq = seq
 			_, events := m.Apply(h.index, elapsed, []machine.Command{&machine.Frame{Session: s, Epoch: 1, Ops: []machine.Op{op}}})

@@ -48,11 +48,11 @@ func (h *history) drawLatchOp(s core.SessionID, seq, target core.Seq) machine.Op
 	switch n := h.intn(20); {
 	case n < 11:
 		op.Type, op.On, op.N = machine.OpAdd, h.drawObject(core.WaitGroup), h.drawDelta()
-		op.Unfinished = h.model.version >= 12 && h.intn(8) == 0
+		op.Unfinished = h.model.Version >= 12 && h.intn(8) == 0
 		if h.intn(2) == 0 {
 			op.On.Name = "a"
 		}
-		if n := h.model.count(op.On); n > 0 && h.intn(5) < 2 {
+		if n := h.model.Count(op.On); n > 0 && h.intn(5) < 2 {
 			op.N = -1 - int64(h.intn(min(3, int(n))))
 		}
 		if h.intn(60) == 0 {
@@ -68,11 +68,11 @@ func (h *history) drawLatchOp(s core.SessionID, seq, target core.Seq) machine.Op
 		if h.intn(25) == 0 {
 			op.Value = strings.Repeat("r", 65537)
 		}
-		runs := func(c *modelCall) bool {
-			return c.s.id == s && c.state == held && c.arms[0].On.Kind == core.Once
+		runs := func(c *Call) bool {
+			return c.Session.ID == s && c.State == Held && c.Arms[0].On.Kind == core.Once
 		}
-		if i := slices.IndexFunc(h.model.calls, runs); i >= 0 && h.intn(6) > 0 {
-			op.Target = h.model.calls[i].seq
+		if i := slices.IndexFunc(h.model.Calls, runs); i >= 0 && h.intn(6) > 0 {
+			op.Target = h.model.Calls[i].Seq
 		}
 	default:
 		op.Type, op.On = machine.OpDelete, h.drawObject(core.Kind(int(core.WaitGroup)+h.intn(2)))
@@ -144,9 +144,9 @@ func (h *history) drawCondOrMapOp(s core.SessionID, seq, target core.Seq) machin
 // drawCondWait returns a wait for a cond, mostly with a lock that the session holds.
 func (h *history) drawCondWait(s core.SessionID, seq, target core.Seq) machine.Op {
 	lock := h.drawObject(core.Lock).Name
-	for _, c := range h.model.calls {
-		if c.s.id == s && c.state == held && len(c.arms) == 1 && c.arms[0].On.Kind == core.Lock && h.intn(8) > 0 {
-			target, lock = c.seq, c.arms[0].On.Name
+	for _, c := range h.model.Calls {
+		if c.Session.ID == s && c.State == Held && len(c.Arms) == 1 && c.Arms[0].On.Kind == core.Lock && h.intn(8) > 0 {
+			target, lock = c.Seq, c.Arms[0].On.Name
 		}
 	}
 	op := machine.Op{Seq: seq, Type: machine.OpCondWait, Target: target, Wait: machine.Wait{
@@ -195,7 +195,7 @@ func (h *history) drawCondWait(s core.SessionID, seq, target core.Seq) machine.O
 func (h *history) drawCond() core.Object {
 	on := h.drawObject(core.Cond)
 	for range 4 {
-		if len(h.model.queue(on)) > 0 {
+		if len(h.model.Queue(on)) > 0 {
 			break
 		}
 		on = h.drawObject(core.Cond)

@@ -2,6 +2,7 @@ package machine_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -38,7 +39,7 @@ func TestQuotasAgainstModel(t *testing.T) {
 func (h *history) drawQuota() machine.Command {
 	set := &machine.SetQuota{Client: oneOf(h, teamA, teamA, teamB, quota.Nobody, quota.Cluster, "c1")}
 	set.Quota.Admin = h.intn(3) == 0
-	used := h.model.usage()[set.Client]
+	used := h.model.Usage()[set.Client]
 	for r := range quota.Quotas() {
 		switch n := h.intn(12); {
 		case n > 5:
@@ -88,20 +89,29 @@ func (h *history) addQuotasAndIdleTimeouts(commands []machine.Command) []machine
 	return slices.Insert(commands, h.intn(len(commands)+1), h.drawQuota())
 }
 
-// compareUsage compares the usage of all clients and the idle timers, which no event reveals.
-func (h *history) compareUsage() {
-	h.tb.Helper()
-	ledger, want := h.machine.Ledger(), h.model.usage()
-	for _, c := range append(ledger.Clients(), quota.Cluster) {
-		for r := range quota.Resources() {
-			if got := ledger.Usage(c, r).Used; got != want[c][r] {
-				h.tb.Fatalf("entry %d: %q uses %d %s, should be %d", h.index, c, got, r, want[c][r])
-			}
-		}
+// The machine and the model drop the same data under a tight budget.
+func TestDataBudgetAgainstModel(t *testing.T) {
+	seen, histories := map[string]int{}, *seeds/2
+	missing := []string{"data dropped, done true", "data dropped, done false", "shared data stayed", "retry of dropped data"}
+	if testing.Short() {
+		histories, missing = 4, nil
 	}
-	for on, at := range h.model.expiries() {
-		if got, want := h.machine.Describe(on).DueIn, h.model.until(at); got != want {
-			h.tb.Fatalf("entry %d: %v expires in %d ns, should be %d", h.index, on, got, want)
-		}
+	for seed := uint64(0); seed < histories || seed < 3000 && len(missing) > 0; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			h := newHistory(t, rand.New(rand.NewPCG(seed, 11)).IntN, seen)
+			h.focus = []focus{0, onQuotas, onRetries, onTimes}[seed%4]
+			h.run(10)
+			for n := 0; n < 140 && !h.undecided; n++ {
+				if n%10 == 0 {
+					limits := quota.Amounts{quota.ResultBytes: oneOf[int64](h, 1, 80, 160, 800)}
+					h.apply(0, &machine.SetQuota{Client: quota.Cluster, Quota: quota.Quota{Limits: limits}})
+				}
+				h.step()
+			}
+		})
+		missing = slices.DeleteFunc(missing, func(state string) bool { return seen[state] > 0 })
+	}
+	if len(missing) > 0 {
+		t.Errorf("no history has reached these states: %q", missing)
 	}
 }

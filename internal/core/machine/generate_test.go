@@ -294,9 +294,10 @@ func (h *history) drawLeaderOp(s core.SessionID, seq, target core.Seq) machine.O
 	if h.intn(3) > 0 {
 		op.Type, op.Value, op.NewLeader = machine.OpTransfer, "", h.anySession()
 	}
-	var led []*modelCall
-	for _, c := range h.model.calls {
-		if c.s.id == s && c.state == held && slices.ContainsFunc(c.arms, isElection) {
+	isElection := func(a core.Arm) bool { return a.On.Kind == core.Election }
+	var led []*Call
+	for _, c := range h.model.Calls {
+		if c.Session.ID == s && c.State == Held && slices.ContainsFunc(c.Arms, isElection) {
 			led = append(led, c)
 		}
 	}
@@ -304,15 +305,13 @@ func (h *history) drawLeaderOp(s core.SessionID, seq, target core.Seq) machine.O
 		return op
 	}
 	c := led[h.intn(len(led))]
-	op.Target = c.seq
-	i := slices.IndexFunc(c.arms, isElection)
-	if q := h.model.queue(c.arms[i].On); len(q) > 0 && op.Type == machine.OpTransfer && h.intn(4) > 0 {
-		op.NewLeader = q[h.intn(len(q))].s.id
+	op.Target = c.Seq
+	i := slices.IndexFunc(c.Arms, isElection)
+	if q := h.model.Queue(c.Arms[i].On); len(q) > 0 && op.Type == machine.OpTransfer && h.intn(4) > 0 {
+		op.NewLeader = q[h.intn(len(q))].Session.ID
 	}
 	return op
 }
-
-func isElection(a core.Arm) bool { return a.On.Kind == core.Election }
 
 // drawList lists objects from a random one on.
 func (h *history) drawList() machine.Command {

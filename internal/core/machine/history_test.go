@@ -2,6 +2,7 @@ package machine_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -18,7 +19,8 @@ type history struct {
 	intn           func(n int) int
 	machine        *machine.Machine
 	decoder        machine.CommandDecoder // reuses memory, which nothing in the machine may refer to
-	model          *model
+	model          *Model
+	undecided      bool // the model can no longer follow the machine
 	index          uint64
 	clients        []*fakeClient
 	callers        []*fakeCaller
@@ -49,7 +51,7 @@ type fakeClient struct {
 
 func newHistory(tb testing.TB, intn func(int) int, seen map[string]int) *history {
 	return &history{
-		tb: tb, intn: intn, machine: machine.New(), model: newModel(seen), reached: seen, onlyOldKinds: intn(2) == 0,
+		tb: tb, intn: intn, machine: machine.New(), model: New(seen), reached: seen, onlyOldKinds: intn(2) == 0,
 	}
 }
 
@@ -65,7 +67,7 @@ func (h *history) run(entries int) {
 }
 
 func (h *history) step() {
-	if h.model.undecided {
+	if h.undecided {
 		return
 	}
 	increment := int64(h.intn(200)) * ms
@@ -114,7 +116,7 @@ func (h *history) step() {
 		commands = h.addQuotasAndIdleTimeouts(commands)
 	}
 	h.apply(increment, commands...)
-	if h.focus == onKeys && !h.model.undecided && h.intn(50) == 1 {
+	if h.focus == onKeys && !h.undecided && h.intn(50) == 1 {
 		h.checkRefusals()
 	}
 }
@@ -141,26 +143,7 @@ func (h *history) apply(increment int64, commands ...machine.Command) {
 	if h.machine.Clock() != before+core.Clock(increment) {
 		h.tb.Fatalf("entry %d: the clock was %d, is %d after %d", h.index, before, h.machine.Clock(), increment)
 	}
-	h.model.choice = func(id core.ID) int {
-		for _, e := range events {
-			if e.Type == machine.EventOutcome && e.Session == id.Session && e.Seq == id.Seq && e.Code != core.Recalled {
-				return e.Arm
-			}
-		}
-		return -1
-	}
-	h.model.events = nil
-	changes := h.machine.Changes()
-	h.model.apply(h.index, increment, commands)
-	if h.model.undecided {
-		h.reached["undecided"]++
-	} else {
-		h.compare(results, commands, events)
-		h.compareChanges(changes)
-		h.comparePlaces()
-		h.compareUsage()
-		h.compareQueues()
-	}
+	h.compare(&Entry{Index: h.index, Increment: increment, Commands: commands, Results: results, Events: events})
 	if err := h.machine.Check(); err != nil {
 		h.tb.Fatalf("entry %d: %v", h.index, err)
 	}
@@ -171,67 +154,22 @@ func (h *history) apply(increment int64, commands ...machine.Command) {
 	}
 }
 
-func (h *history) compare(results []any, commands []machine.Command, events []machine.Event) {
+// compare applies an entry to the model, and compares the model with the machine.
+func (h *history) compare(e *Entry) {
 	h.tb.Helper()
-	var got, rest []string
-	for i, r := range results {
-		if _, ok := commands[i].(*machine.Renew); ok {
-			got = append(got, formatResult(commands[i], r)...) // renewals are applied first
-		} else {
-			rest = append(rest, formatResult(commands[i], r)...)
-		}
+	err := h.model.Check(h.machine, e)
+	if errors.Is(err, ErrUndecided) {
+		h.undecided = true
+		return
 	}
-	got = append(got, rest...)
-	var want []string
-	for _, s := range h.model.events {
-		if isResult(s) {
-			want = append(want, s)
-		}
+	if err == nil {
+		err = h.model.CheckUsage(h.machine)
 	}
-	if !slices.Equal(got, want) {
-		h.tb.Fatalf("entry %d:\n%s\nresults\n%s\nshould be\n%s", h.index, dump(commands), lines(got), lines(want))
+	if err == nil && h.focus == onJobs {
+		err = h.model.CheckJobs(h.machine)
 	}
-	got, want = nil, slices.DeleteFunc(h.model.events, isResult)
-	for _, e := range events {
-		got = append(got, formatEvent(e))
-	}
-	if !slices.Equal(got, want) {
-		h.tb.Fatalf("entry %d:\n%s\nevents\n%s\nshould be\n%s", h.index, dump(commands), lines(got), lines(want))
-	}
-}
-
-// compareChanges checks that the machine and the model have made the same changes.
-func (h *history) compareChanges(got []machine.Change) {
-	h.tb.Helper()
-	want := h.model.changes
-	for i := range max(len(got), len(want)) {
-		switch {
-		case i >= len(got):
-			h.tb.Fatalf("entry %d: missing change %+v", h.index, want[i])
-		case i >= len(want):
-			h.tb.Fatalf("entry %d: unexpected change: %+v", h.index, got[i])
-		case got[i] != want[i]:
-			h.tb.Fatalf("entry %d: change\n%+v\nshould be\n%+v", h.index, got[i], want[i])
-		}
-	}
-	if got, want := h.machine.Revision(), h.model.revision; got != want {
-		h.tb.Fatalf("entry %d: revision %d, should be %d", h.index, got, want)
-	}
-}
-
-// comparePlaces compares the key sessions, which may come and go without an event or a change.
-func (h *history) comparePlaces() {
-	h.tb.Helper()
-	var want []core.SessionID
-	keys := h.model.keySessions()
-	for _, s := range keys {
-		if s.key.place {
-			want = append(want, s.id)
-		}
-	}
-	got, n := slices.Sorted(slices.Values(h.machine.Places())), h.machine.Counts().Keys
-	if !slices.Equal(got, want) || n != int64(len(keys)) {
-		h.tb.Fatalf("entry %d: %d key sessions with the places %v, should be %d with %v", h.index, n, got, len(keys), want)
+	if err != nil {
+		h.tb.Fatalf("entry %d: %v", h.index, err)
 	}
 }
 
@@ -239,7 +177,6 @@ func (h *history) comparePlaces() {
 // reached.
 func (h *history) updateClients(results []any, events []machine.Event) {
 	h.updateCallers(results)
-	ended := 0
 	for _, e := range events {
 		switch e.Type {
 		case machine.EventAttached:
@@ -254,7 +191,6 @@ func (h *history) updateClients(results []any, events []machine.Event) {
 			}
 			h.reached["attached"]++
 		case machine.EventEnded:
-			ended++
 			if h.intn(8) > 0 { // the others continue as if they did not know
 				h.clients = slices.DeleteFunc(h.clients, func(c *fakeClient) bool { return c.id == e.Session })
 				h.callers = slices.DeleteFunc(h.callers, func(c *fakeCaller) bool { return c.id == e.Session })
@@ -269,19 +205,16 @@ func (h *history) updateClients(results []any, events []machine.Event) {
 			}
 		}
 	}
-	if ended > 1 {
-		h.reached["two sessions ended in one entry"]++
-	}
-	for _, c := range h.model.calls {
-		if c.delayedUntil != 0 && c.s.hasEnded {
+	for _, c := range h.model.Calls {
+		if c.DelayedUntil != 0 && c.Session.HasEnded {
 			h.reached["lock-delay"]++
 		}
-		if c.state == parked && len(c.arms) > 1 && c.commit == core.CommitAll {
+		if c.State == Parked && len(c.Arms) > 1 && c.Commit == core.CommitAll {
 			h.reached["parked LockAll"]++
 		}
 	}
-	for _, l := range h.model.limits {
-		if l.stored == 0 {
+	for _, l := range h.model.Semaphores {
+		if l.Stored == 0 {
 			h.reached["resized, any limit"]++
 		}
 	}
@@ -308,10 +241,10 @@ func (h *history) updateCallers(results []any) {
 
 // resyncClient tells a client whose stream was cut the last seq and epoch of its session.
 func (h *history) resyncClient(id core.SessionID) {
-	s := h.model.session(id)
+	s := h.model.Session(id)
 	for _, c := range h.clients {
-		if s != nil && c.id == id && c.instance == s.instance {
-			c.last, c.epoch = s.last, s.epoch
+		if s != nil && c.id == id && c.instance == s.Instance {
+			c.last, c.epoch = s.Last, s.Epoch
 		}
 	}
 }

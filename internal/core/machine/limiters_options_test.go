@@ -58,7 +58,7 @@ func version6Ops() []machine.Op {
 		{Type: machine.OpComplete, Target: 4, N: 1, Value: "result", Keep: minute},
 		{Type: machine.OpEnd, Target: 5, Unused: true},
 		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterReserve, Rate: core.NewRate(0.3), Burst: 3, Tokens: 2}},
-		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterCancel, Reservation: reservationName(7)}},
+		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterCancel, Reservation: ReservationName(7)}},
 		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterAdjust, Burst: core.AnyCapacity, Tokens: -1}},
 		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterSet, NewRate: new(core.NewRate(1.5)), NewBurst: new(int64(0))}},
 		{Type: machine.OpDescribe, On: l},
@@ -219,7 +219,7 @@ func TestManyTimersOfLimiters(t *testing.T) {
 	}
 	r.frame(s, append(ops, opOf(t, "take busy 1"))...)
 	for entry, want := range []struct{ reserved, served, limiters int }{{10, 0, 1_000}, {0, 1, 22}, {0, 0, 1}} {
-		_, events := r.apply(boolValue(entry == 0) * 2 * minute)
+		_, events := r.apply([]int64{2 * minute, 0, 0}[entry])
 		reserved, listed := r.machine.Traits(reserve.On).Reserved, len(r.machine.ListObjects(&machine.List{Max: 1_000}).Objects)
 		if int(reserved) != want.reserved || len(events) != want.served || listed != want.limiters {
 			t.Errorf("entry %d: %d reserved, %d served, %d limiters listed; should be %+v", entry, reserved, len(events), listed, want)

@@ -8,31 +8,35 @@ import (
 
 // This is the model of the checks that a wait must pass before it is tried.
 
-// admit checks a wait. If only some arms of a select exceed a quota, it also returns their indexes,
+// admit checks a wait. If only some arms of a select exceed a limit, it also returns their indexes,
 // and the rejection applies unless another arm is ready.
-func (m *model) admit(w *machine.Wait) (r modelResult, overQuota []int) {
+func (m *Model) admit(s *Session, w *machine.Wait) (r result, overQuota []int) {
 	if r = m.checkWait(w); r.code != 0 {
 		return r, nil
 	}
 	var admitted []core.Arm
 	for i, a := range w.Arms {
-		switch code, value := m.admitArm(w, a); {
+		code, value := m.admitArm(w, a)
+		if code == 0 && m.holdsTooMuch(s, a) {
+			code, value = core.Full, 4<<20
+		}
+		switch {
 		case code == 0:
 			admitted = append(admitted, a)
-		case code == core.Limit && len(w.Arms) > 1 && w.Commit != core.CommitAll:
-			r, overQuota = overLimit(value), append(overQuota, i)
+		case (code == core.Limit || code == core.Full) && len(w.Arms) > 1 && w.Commit != core.CommitAll:
+			r, overQuota = result{code: code, value: value}, append(overQuota, i)
 		default:
-			return modelResult{code: code, value: value}, nil
+			return result{code: code, value: value}, nil
 		}
 	}
 	if code, value := m.mismatches(admitted); code != 0 {
-		return modelResult{code: code, value: value}, nil
+		return result{code: code, value: value}, nil
 	}
 	return r, overQuota
 }
 
 // checkWait checks that a wait is well formed.
-func (m *model) checkWait(w *machine.Wait) (r modelResult) {
+func (m *Model) checkWait(w *machine.Wait) (r result) {
 	if len(w.Trace) > 64 {
 		return invalid(64)
 	}
@@ -47,7 +51,7 @@ func (m *model) checkWait(w *machine.Wait) (r modelResult) {
 	return r
 }
 
-func (m *model) admitArm(w *machine.Wait, a core.Arm) (core.Code, int64) {
+func (m *Model) admitArm(w *machine.Wait, a core.Arm) (core.Code, int64) {
 	if isSemaphore(a) || w.Commit != core.CommitAll {
 		m.use(a.On, "a wait")
 	}
@@ -77,4 +81,26 @@ func (m *model) admitArm(w *machine.Wait, a core.Arm) (core.Code, int64) {
 		return m.admitPermits(a)
 	}
 	return limited(m.lacksOne(quota.Holds))
+}
+
+// holdsTooMuch reports whether an arm might get an element although its session may hold no more of that channel's
+// (rule B3). Tests are too small to reach the limit on stored results.
+func (m *Model) holdsTooMuch(s *Session, a core.Arm) bool {
+	if !a.Ack || s.unary {
+		return false
+	}
+	var total, own int
+	for _, ch := range m.Channels {
+		for _, e := range ch.Elements {
+			if e.holder != nil && e.holder.Session == s {
+				total += len(e.Value)
+				own += len(e.Value) * int(boolValue(ch.On == a.On))
+			}
+		}
+	}
+	if ch := m.FindChannel(a.On); own < 8<<20-total || ch != nil && len(ch.Buffer()) == 0 {
+		return false
+	}
+	m.reached["a session holds too much"]++
+	return true
 }

@@ -13,39 +13,43 @@ import (
 // This is the model of channels. Each is a list of elements in the order in which they were sent,
 // and every receive searches all of it.
 
-type modelChan struct {
-	on       core.Object
-	capacity int64
-	codec    string
-	closed   bool
+// A Channel is a channel with all its elements, including those that cannot be received.
+type Channel struct {
+	On       core.Object
+	Capacity int64
+	Codec    string
+	Closed   bool
 	resized  bool
-	policy   core.RetryPolicy
-	elements []*modelElement
+	Policy   core.RetryPolicy
+	Elements []*Element
 	owner    quota.Client
 	failure  channel.Failure
 	finished int64
 }
 
-type modelElement struct {
+// An Element is a value that was sent to a channel.
+type Element struct {
 	prio     int32
-	value    string
+	Value    string
 	attempts int64
-	holder   *modelCall // the call that has not acknowledged it yet
-	due      int64      // 0 unless it is delayed
+	holder   *Call // the call that has not acknowledged it yet
+	due      int64 // 0 unless it is delayed
 	aside    bool
-	dead     *core.DeadLetter
+	waited   bool // aside, for room in the dead-letter channel
+	Dead     *core.DeadLetter
 	owner    quota.Client
 	failed   bool
 	removed  bool              // by an operator, while it was held
 	since    int64             // wall-clock time
-	id       channel.ElementID // as the machine has listed it; zero until then
+	ID       channel.ElementID // as the machine has listed it; zero until then
 }
 
 func isChan(k core.Kind) bool { return k == core.Channel }
 
-func (m *model) findChannel(on core.Object) *modelChan {
-	for _, ch := range m.allChannels {
-		if ch.on == on {
+// FindChannel returns a channel, or nil.
+func (m *Model) FindChannel(on core.Object) *Channel {
+	for _, ch := range m.Channels {
+		if ch.On == on {
 			return ch
 		}
 	}
@@ -53,28 +57,28 @@ func (m *model) findChannel(on core.Object) *modelChan {
 }
 
 // next returns the index of the element that an arm would receive, or -1.
-func (ch *modelChan) next(a core.Arm) int {
+func (ch *Channel) next(a core.Arm) int {
 	best := -1
-	for i, e := range ch.elements {
-		if a.Fresh && (e.failed || ch.policy.MaxAttempts == 1) {
+	for i, e := range ch.Elements {
+		if a.Fresh && (e.failed || ch.Policy.MaxAttempts == 1) {
 			continue
 		}
-		if e.buffered() && (best < 0 || e.prio > ch.elements[best].prio) {
+		if e.buffered() && (best < 0 || e.prio > ch.Elements[best].prio) {
 			best = i
 		}
 	}
 	return best
 }
 
-func (ch *modelChan) bytes() (n int64) {
-	for _, e := range ch.elements {
-		n += int64(len(e.value))
+func (ch *Channel) bytes() (n int64) {
+	for _, e := range ch.Elements {
+		n += int64(len(e.Value))
 	}
 	return n
 }
 
-func (ch *modelChan) unacked() (n int64) {
-	for _, e := range ch.elements {
+func (ch *Channel) unacked() (n int64) {
+	for _, e := range ch.Elements {
 		if e.holder != nil {
 			n++
 		}
@@ -84,7 +88,7 @@ func (ch *modelChan) unacked() (n int64) {
 
 // admitChan checks whether a call may ask for an arm on a channel. The first arm that says a
 // capacity creates the channel.
-func (m *model) admitChan(commit core.Commit, a core.Arm) (core.Code, int64) {
+func (m *Model) admitChan(commit core.Commit, a core.Arm) (core.Code, int64) {
 	switch {
 	case commit == core.CommitAll:
 		m.reached["a channel in a LockAll refused"]++
@@ -109,15 +113,15 @@ func (m *model) admitChan(commit core.Commit, a core.Arm) (core.Code, int64) {
 	if limit := m.lacksForChannel(a); limit != 0 {
 		return core.Limit, limit
 	}
-	if m.findChannel(a.On) == nil && a.Limit >= 0 {
-		m.createChannel(&modelChan{on: a.On, capacity: a.Limit, codec: a.Codec, owner: m.caller})
+	if m.FindChannel(a.On) == nil && a.Limit >= 0 {
+		m.createChannel(&Channel{On: a.On, Capacity: a.Limit, Codec: a.Codec, owner: m.caller})
 	}
 	return 0, 0
 }
 
 // mismatches checks all arms of a wait again. A later arm may have created a channel that does not
 // fit an earlier one.
-func (m *model) mismatches(arms []core.Arm) (core.Code, int64) {
+func (m *Model) mismatches(arms []core.Arm) (core.Code, int64) {
 	for _, a := range arms {
 		if !isChan(a.On.Kind) {
 			continue
@@ -131,8 +135,8 @@ func (m *model) mismatches(arms []core.Arm) (core.Code, int64) {
 }
 
 // mismatch returns why an arm does not fit the existing channel, or 0.
-func (m *model) mismatch(a core.Arm) (core.Code, int64) {
-	ch := m.findChannel(a.On)
+func (m *Model) mismatch(a core.Arm) (core.Code, int64) {
+	ch := m.FindChannel(a.On)
 	if ch == nil {
 		if (a.Ack || a.After > 0) && a.Limit == 0 {
 			return core.Invalid, 1
@@ -140,33 +144,33 @@ func (m *model) mismatch(a core.Arm) (core.Code, int64) {
 		return 0, 0
 	}
 	switch {
-	case a.Limit == 0 && ch.capacity != 0, a.Limit > 0 && a.Limit != ch.capacity && !ch.resized:
-		return core.Mismatch, ch.capacity
-	case a.Codec != "" && a.Codec != ch.codec:
+	case a.Limit == 0 && ch.Capacity != 0, a.Limit > 0 && a.Limit != ch.Capacity && !ch.resized:
+		return core.Mismatch, ch.Capacity
+	case a.Codec != "" && a.Codec != ch.Codec:
 		m.reached["another codec"]++
 		return core.Mismatch, -2
-	case (a.Ack || a.After > 0) && ch.capacity == 0:
+	case (a.Ack || a.After > 0) && ch.Capacity == 0:
 		m.reached["a delivery of a rendezvous refused"]++
 		return core.Invalid, 1
 	}
 	return 0, 0
 }
 
-func (m *model) createChannel(ch *modelChan) {
-	m.allChannels = append(m.allChannels, ch)
-	for _, c := range m.queues(ch.on) {
-		if c.state != parked {
+func (m *Model) createChannel(ch *Channel) {
+	m.Channels = append(m.Channels, ch)
+	for _, c := range m.queues(ch.On) {
+		if c.State != Parked {
 			continue // the call waits on both sides
 		}
 		m.reached["created while calls wait"]++
-		for _, a := range c.arms {
-			if a.On != ch.on {
+		for _, a := range c.Arms {
+			if a.On != ch.On {
 				continue
 			}
 			if code, value := m.mismatch(a); code != 0 {
 				m.reached["refused by a new channel"]++
 				m.cancelWait(c, "a new channel")
-				m.answer(c.s, c.seq, code, value)
+				m.answer(c.Session, c.Seq, code, value)
 				break
 			}
 		}
@@ -174,13 +178,13 @@ func (m *model) createChannel(ch *modelChan) {
 }
 
 // queueOfSide returns the waiters on one side of a channel, in the order of service.
-func (m *model) queueOfSide(on core.Object, side core.Side) (q []*modelCall) {
-	for _, c := range m.calls {
-		if c.state == parked && slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == on && a.Side == side }) {
+func (m *Model) queueOfSide(on core.Object, side core.Side) (q []*Call) {
+	for _, c := range m.Calls {
+		if c.State == Parked && slices.ContainsFunc(c.Arms, func(a core.Arm) bool { return a.On == on && a.Side == side }) {
 			q = append(q, c)
 		}
 	}
-	slices.SortFunc(q, func(a, b *modelCall) int { return beforeAt(on, a, b) })
+	slices.SortFunc(q, func(a, b *Call) int { return beforeAt(on, a, b) })
 	return q
 }
 
@@ -189,7 +193,7 @@ func otherSide(side core.Side) core.Side {
 }
 
 // partner returns the call that an arm would meet at a rendezvous.
-func (m *model) partner(c *modelCall, a core.Arm) *modelCall {
+func (m *Model) partner(c *Call, a core.Arm) *Call {
 	for _, o := range m.queueOfSide(a.On, otherSide(a.Side)) {
 		if o != c {
 			return o
@@ -199,22 +203,22 @@ func (m *model) partner(c *modelCall, a core.Arm) *modelCall {
 }
 
 // chanReady reports whether an arm on a channel could proceed now.
-func (m *model) chanReady(c *modelCall, a core.Arm) bool {
-	ch := m.findChannel(a.On)
+func (m *Model) chanReady(c *Call, a core.Arm) bool {
+	ch := m.FindChannel(a.On)
 	if ch == nil {
 		return false
 	}
-	var meets *modelCall
+	var meets *Call
 	switch {
-	case ch.closed && (a.Side == core.SideSend || ch.drained()):
-	case ch.capacity == 0:
+	case ch.Closed && (a.Side == core.SideSend || ch.drained()):
+	case ch.Capacity == 0:
 		if meets = m.partner(c, a); meets == nil {
 			return false
 		}
 	case a.Side == core.SideSend && ch.full():
 		return false
 	case a.Side == core.SideRecv && ch.next(a) < 0:
-		m.reachedIf(len(ch.buffer()) > 0, fmt.Sprintf("nothing fresh, one attempt %v", ch.policy.MaxAttempts == 1))
+		m.reachedIf(len(ch.Buffer()) > 0, fmt.Sprintf("nothing fresh, one attempt %v", ch.Policy.MaxAttempts == 1))
 		return false
 	}
 	for _, o := range m.queueOfSide(a.On, a.Side) {
@@ -230,87 +234,92 @@ func (m *model) chanReady(c *modelCall, a core.Arm) bool {
 }
 
 // commitChannelArm commits an arm on a channel. It returns false for all other arms.
-func (m *model) commitChannelArm(c *modelCall, arm int) bool {
-	a, waited := c.arms[arm], c.state == parked
+func (m *Model) commitChannelArm(c *Call, arm int) bool {
+	a, waited := c.Arms[arm], c.State == Parked
 	if !isChan(a.On.Kind) {
 		return false
 	}
-	ch := m.findChannel(a.On)
+	ch := m.FindChannel(a.On)
 	switch i := ch.next(a); {
-	case ch.closed && (a.Side == core.SideSend || ch.drained()):
-		m.reachedWait(fmt.Sprintf("closed, side %d", a.Side), waited, len(c.arms) > 1)
-		c.state = closed
-		m.answerResult(c.s, c.seq, modelResult{code: core.Closed, arm: arm})
-	case ch.capacity == 0:
+	case ch.Closed && (a.Side == core.SideSend || ch.drained()):
+		m.reachedWait(fmt.Sprintf("closed, side %d", a.Side), waited, len(c.Arms) > 1)
+		c.State = Closed
+		m.answerResult(c.Session, c.Seq, result{code: core.Closed, arm: arm})
+	case m.holdsTooMuch(c.Session, a):
+		c.State = Closed
+		m.answer(c.Session, c.Seq, core.Full, 4<<20)
+	case ch.Capacity == 0:
 		m.rendezvous(c, arm)
 	case a.Side == core.SideSend:
-		m.reachedWait("sent", waited, len(c.arms) > 1)
+		m.reachedWait("sent", waited, len(c.Arms) > 1)
 		m.addElement(ch, c, a)
 		m.finish(c, arm, "")
 	case a.Ack:
-		m.reachedWait("delivered", waited, len(c.arms) > 1)
-		e := ch.elements[i]
+		m.reachedWait("delivered", waited, len(c.Arms) > 1)
+		e := ch.Elements[i]
 		if e.attempts++; e.attempts > 1 {
 			m.reached["delivered again"]++
 			m.reachedIf(a.Fresh, "fresh after a failure before the upgrade")
-			e.failed = m.version >= 12
+			e.failed = m.Version >= 12
 		}
+		m.reachedIf(e.Dead != nil, "delivered a dead letter")
 		m.reachedIf(i != ch.next(core.Arm{}), "skipped a failed element")
 		m.countOrder(ch, i)
 		e.holder = c
 		m.keepArm(c, arm)
 		m.grant(c, c.since)
 	default:
-		m.reachedWait("received", waited, len(c.arms) > 1)
-		e := ch.elements[i]
+		m.reachedWait("received", waited, len(c.Arms) > 1)
+		e := ch.Elements[i]
 		if m.countOrder(ch, i); e.attempts > 0 {
 			m.reached["received a returned element"]++
 		}
-		ch.elements = slices.Delete(ch.elements, i, i+1)
+		ch.Elements = slices.Delete(ch.Elements, i, i+1)
 		m.recordProgress(ch)
-		m.reachedUnary(c.s, "unary received")
-		m.finish(c, arm, e.value)
+		m.reachedUnary(c.Session, "unary received")
+		m.finish(c, arm, e.Value)
 	}
 	return true
 }
 
 // addElement appends the element that a call sends.
-func (m *model) addElement(ch *modelChan, c *modelCall, a core.Arm) {
-	e := &modelElement{prio: c.prio, value: a.Value, owner: c.s.client, since: m.wallTime()}
+func (m *Model) addElement(ch *Channel, c *Call, a core.Arm) {
+	e := &Element{prio: c.prio, Value: a.Value, owner: c.Session.client, since: m.wallTime()}
 	if a.After > 0 {
-		e.due, e.since = m.clock+a.After, 0
+		e.due, e.since = m.Clock+a.After, 0
 	}
-	ch.elements = append(ch.elements, e)
+	ch.Elements = append(ch.Elements, e)
 }
 
-func (m *model) countOrder(ch *modelChan, i int) {
+func (m *Model) countOrder(ch *Channel, i int) {
 	switch {
-	case i > 0 && ch.elements[i].prio > ch.elements[0].prio:
+	case i > 0 && ch.Elements[i].prio > ch.Elements[0].prio:
 		m.reached["received by priority"]++
-	case ch.closed:
+	case ch.Closed:
 		m.reached["received after the close"]++
 	}
 }
 
-func (m *model) finish(c *modelCall, arm int, value string) {
-	c.state = closed
-	m.storeResult(c.s, c.seq, modelResult{code: core.Done, arm: arm, data: value})
+func (m *Model) finish(c *Call, arm int, value string) {
+	c.State = Closed
+	m.storeResult(c.Session, c.Seq, result{code: core.Done, arm: arm, data: value})
 }
 
 // rendezvous commits an arm together with the first arm of its partner that is on the opposite
 // side.
-func (m *model) rendezvous(c *modelCall, arm int) {
-	a := c.arms[arm]
+func (m *Model) rendezvous(c *Call, arm int) {
+	a := c.Arms[arm]
 	p := m.partner(c, a)
-	its := slices.IndexFunc(p.arms, func(b core.Arm) bool { return b.On == a.On && b.Side == otherSide(a.Side) })
-	m.reachedWait("met", c.state == parked, len(c.arms) > 1)
+	its := slices.IndexFunc(p.Arms, func(b core.Arm) bool { return b.On == a.On && b.Side == otherSide(a.Side) })
+	m.reachedWait("met", c.State == Parked, len(c.Arms) > 1)
 	for state, is := range map[string]bool{
-		"two selects met":                     len(c.arms) > 1 && len(p.arms) > 1,
-		"met a session's own":                 c.s == p.s,
+		"two selects met":                     len(c.Arms) > 1 && len(p.Arms) > 1,
+		"met a waiting select":                len(p.Arms) > 1,
+		"met a session's own":                 c.Session == p.Session,
 		"met another arm than 0":              its > 0,
-		"unary met a stream":                  c.s.unary && !p.s.unary,
+		"unary met a stream":                  c.Session.unary && !p.Session.unary,
 		"met a call of lower priority":        c.prio > p.prio,
-		"met a select of other kinds":         slices.ContainsFunc(p.arms, func(b core.Arm) bool { return !isChan(b.On.Kind) }),
+		"met a select of other kinds":         slices.ContainsFunc(p.Arms, func(b core.Arm) bool { return !isChan(b.On.Kind) }),
 		"met a call that waits on both sides": slices.Contains(m.queueOfSide(a.On, a.Side), p),
 	} {
 		if is {
@@ -318,8 +327,8 @@ func (m *model) rendezvous(c *modelCall, arm int) {
 		}
 	}
 	m.leaveGroups(p)
-	c.state, p.state = closed, closed
-	sent := a.Value + p.arms[its].Value // one of the two arms receives, and has no value
+	c.State, p.State = Closed, Closed
+	sent := a.Value + p.Arms[its].Value // one of the two arms receives, and has no value
 	gets := func(side core.Side) string {
 		if side == core.SideRecv {
 			return sent
@@ -331,9 +340,9 @@ func (m *model) rendezvous(c *modelCall, arm int) {
 }
 
 // elementOf returns the element that a call holds, and its channel.
-func (m *model) elementOf(c *modelCall) (*modelChan, int) {
-	for _, ch := range m.allChannels {
-		if i := slices.IndexFunc(ch.elements, func(e *modelElement) bool { return e.holder == c }); i >= 0 {
+func (m *Model) elementOf(c *Call) (*Channel, int) {
+	for _, ch := range m.Channels {
+		if i := slices.IndexFunc(ch.Elements, func(e *Element) bool { return e.holder == c }); i >= 0 {
 			return ch, i
 		}
 	}
@@ -341,22 +350,22 @@ func (m *model) elementOf(c *modelCall) (*modelChan, int) {
 }
 
 // elementText formats the element of a grant, if there is one.
-func (m *model) elementText(c *modelCall) string {
+func (m *Model) elementText(c *Call) string {
 	ch, i := m.elementOf(c)
 	if ch == nil {
-		return ""
+		return formatElement(0, "", nil)
 	}
-	return formatElement(ch.elements[i].attempts, ch.elements[i].value) + deadLetterText(ch.elements[i].dead)
+	return formatElement(ch.Elements[i].attempts, ch.Elements[i].Value, ch.Elements[i].Dead)
 }
 
-func (m *model) ack(s *modelSession, op *machine.Op) {
-	c := m.call(s, op.Target)
+func (m *Model) ack(s *Session, op *machine.Op) {
+	c := m.Call(s, op.Target)
 	switch {
-	case c == nil || c.state != held:
+	case c == nil || c.State != Held:
 		m.reached["acknowledged without a hold"]++
 		m.answer(s, op.Seq, core.NotFound, 0)
 		return
-	case !isChan(c.arms[0].On.Kind):
+	case !isChan(c.Arms[0].On.Kind):
 		m.reached["acknowledged another kind"]++
 		m.answer(s, op.Seq, core.Invalid, 0)
 		return
@@ -367,9 +376,9 @@ func (m *model) ack(s *modelSession, op *machine.Op) {
 	m.answerAndStore(s, op.Seq, core.Done, 0)
 }
 
-func (m *model) closeChan(s *modelSession, op *machine.Op) {
+func (m *Model) closeChan(s *Session, op *machine.Op) {
 	a := core.Arm{On: op.On, Limit: op.N, Codec: op.Codec}
-	ch := m.findChannel(op.On)
+	ch := m.FindChannel(op.On)
 	refused := func(code core.Code, value int64) { m.answer(s, op.Seq, code, value) }
 	code, value := m.mismatch(a)
 	switch {
@@ -394,22 +403,22 @@ func (m *model) closeChan(s *modelSession, op *machine.Op) {
 		return
 	case ch == nil:
 		m.reached["created by a close"]++
-		m.createChannel(&modelChan{on: op.On, capacity: op.N, codec: op.Codec, closed: true, owner: m.caller})
-	case ch.closed:
+		m.createChannel(&Channel{On: op.On, Capacity: op.N, Codec: op.Codec, Closed: true, owner: m.caller})
+	case ch.Closed:
 		m.reached["closed twice"]++
 		refused(core.Closed, 0)
 		return
 	default:
 		m.reached["closed"]++
-		ch.closed = true
+		ch.Closed = true
 	}
 	m.reachedUnary(s, "unary closed")
-	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeClosed})
+	m.addChange(&Call{Session: s, Seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeClosed})
 	m.answerAndStore(s, op.Seq, core.Done, 0)
 }
 
-func (m *model) resizeChan(s *modelSession, op *machine.Op) {
-	ch := m.findChannel(op.On)
+func (m *Model) resizeChan(s *Session, op *machine.Op) {
+	ch := m.FindChannel(op.On)
 	switch {
 	case op.On.Name == "":
 		m.answer(s, op.Seq, core.Invalid, 256)
@@ -421,16 +430,16 @@ func (m *model) resizeChan(s *modelSession, op *machine.Op) {
 		m.reached["no channel resized"]++
 		m.answer(s, op.Seq, core.NotFound, 0)
 		return
-	case ch.capacity == 0:
+	case ch.Capacity == 0:
 		m.reached["a rendezvous resized"]++
 		m.answer(s, op.Seq, core.Mismatch, 0)
 		return
 	}
-	ch.capacity, ch.resized = op.N, true
-	if int64(len(ch.elements)) > op.N {
+	ch.Capacity, ch.resized = op.N, true
+	if int64(len(ch.Elements)) > op.N {
 		m.reached["a channel has more than its capacity"]++
 	}
-	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeResized, N: op.N})
+	m.addChange(&Call{Session: s, Seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeResized, N: op.N})
 	m.answerAndStore(s, op.Seq, core.Done, op.N)
 	before := len(m.events)
 	if m.serveWaiters(); len(m.events) > before {

@@ -13,7 +13,7 @@ import (
 
 // This is how the model describes objects and sessions.
 
-func (m *model) describe(s *modelSession, op *machine.Op) {
+func (m *Model) describe(s *Session, op *machine.Op) {
 	d := m.description(op.On, 100, 100)
 	if !m.exists(op.On) {
 		m.answer(s, op.Seq, core.NotFound, 0)
@@ -26,25 +26,25 @@ func (m *model) describe(s *modelSession, op *machine.Op) {
 }
 
 // exists reports whether an object has holders, waiters, or anything stored.
-func (m *model) exists(on core.Object) bool {
-	return m.limits[on] != nil || slices.Contains(m.storedObjects(), on) || slices.ContainsFunc(m.calls, func(c *modelCall) bool {
-		return (c.state == held || c.state == parked) &&
-			slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == on })
+func (m *Model) exists(on core.Object) bool {
+	return m.Semaphores[on] != nil || slices.Contains(m.storedObjects(), on) || slices.ContainsFunc(m.Calls, func(c *Call) bool {
+		return (c.State == Held || c.State == Parked) &&
+			slices.ContainsFunc(c.Arms, func(a core.Arm) bool { return a.On == on })
 	})
 }
 
 // storedObjects returns all objects that may exist without holders and waiters, except semaphores.
-func (m *model) storedObjects() []core.Object {
-	return slices.Concat(m.latchObjects(), m.channelObjects(), m.mapObjects(), slices.Collect(maps.Keys(m.limiters)))
+func (m *Model) storedObjects() []core.Object {
+	return slices.Concat(m.latchObjects(), m.channelObjects(), m.mapObjects(), slices.Collect(maps.Keys(m.Limiters)))
 }
 
-func (m *model) answerDescription(s *modelSession, seq core.Seq, code core.Code, arm int, d machine.Description) {
-	m.record("outcome %v/%d %q code %d arm %d: %+v", s.id, seq, s.requestID(seq), code, arm, d)
-	m.endRequestOf(s, seq, modelResult{code: code})
+func (m *Model) answerDescription(s *Session, seq core.Seq, code core.Code, arm int, d machine.Description) {
+	m.record("outcome %v/%d %q code %d arm %d: %+v", s.ID, seq, s.RequestID(seq), code, arm, d)
+	m.endRequestOf(s, seq, result{code: code})
 }
 
 // describeObject executes a Describe command.
-func (m *model) describeObject(on core.Object) {
+func (m *Model) describeObject(on core.Object) {
 	if !m.exists(on) {
 		m.reached["described nothing"]++
 	}
@@ -53,16 +53,16 @@ func (m *model) describeObject(on core.Object) {
 }
 
 // list executes a List command.
-func (m *model) list(l *machine.List) {
+func (m *Model) list(l *machine.List) {
 	var all []core.Object
-	for _, c := range m.calls {
-		if c.state == held || c.state == parked {
-			for _, a := range c.arms {
+	for _, c := range m.Calls {
+		if c.State == Held || c.State == Parked {
+			for _, a := range c.Arms {
 				all = append(all, a.On)
 			}
 		}
 	}
-	for on := range m.limits {
+	for on := range m.Semaphores {
 		all = append(all, on)
 	}
 	all = append(all, m.storedObjects()...)
@@ -74,7 +74,7 @@ func (m *model) list(l *machine.List) {
 	all = slices.DeleteFunc(all, func(on core.Object) bool {
 		return l.Kind != 0 && l.Kind != on.Kind || !strings.HasPrefix(on.Name, l.Prefix) || order(on, l.After) <= 0
 	})
-	out := machine.ObjectList{Index: m.index, Revision: m.revision}
+	out := machine.ObjectList{Index: m.index, Revision: m.Revision}
 	if n := int(max(l.Max, 1)); len(all) > n {
 		all, out.More = all[:n], true
 		m.reached["listed a page"]++
@@ -95,36 +95,36 @@ func (m *model) list(l *machine.List) {
 
 // description describes the first holders by their ids, sorted by the age of their holds, and the
 // first waiters in the order of the queue.
-func (m *model) description(on core.Object, holders, waiters int) machine.Description {
-	d := machine.Description{On: on, Index: m.index, Revision: m.revision}
-	if l := m.limits[on]; l != nil {
+func (m *Model) description(on core.Object, holders, waiters int) machine.Description {
+	d := machine.Description{On: on, Index: m.index, Revision: m.Revision}
+	if l := m.Semaphores[on]; l != nil {
 		d.Limit, d.Stored = l.limit, true
 	}
 	m.describeLatch(&d)
 	m.describeChan(&d)
 	m.describeMap(&d)
 	m.describeIdle(&d)
-	m.describeLimiter(&d)
+	m.describeLimiter(&d, m.wanted(on))
 	if waiters > 0 {
 		d.DeadLetters = m.deadLetters(on)
 	}
-	byID := slices.SortedFunc(slices.Values(m.calls), func(a, b *modelCall) int {
-		return cmp.Or(cmp.Compare(a.s.id, b.s.id), cmp.Compare(a.seq, b.seq))
+	byID := slices.SortedFunc(slices.Values(m.Calls), func(a, b *Call) int {
+		return cmp.Or(cmp.Compare(a.Session.ID, b.Session.ID), cmp.Compare(a.Seq, b.Seq))
 	})
 	for _, c := range byID {
-		for _, a := range c.arms {
+		for _, a := range c.Arms {
 			switch {
 			case a.On != on:
-			case c.state == parked:
+			case c.State == Parked:
 				d.Waiting++
-			case c.state == held:
+			case c.State == Held:
 				if on.Kind == core.Semaphore {
 					d.Held += a.N
 				}
 				if p := m.party(c, a); len(d.Holders) < holders {
-					p.Token, p.Value, p.Slots = c.token, a.Value, c.slotRanges(a)
-					if c.delayedUntil != 0 {
-						p.LockDelayLeft = c.delayedUntil - m.clock
+					p.Token, p.Value, p.Slots = c.Token, a.Value, c.SlotRanges(a)
+					if c.DelayedUntil != 0 {
+						p.LockDelayLeft = c.DelayedUntil - m.Clock
 					}
 					d.Holders = append(d.Holders, p)
 				} else {
@@ -137,11 +137,11 @@ func (m *model) description(on core.Object, holders, waiters int) machine.Descri
 	for _, side := range []core.Side{core.SideNone, core.SideSend, core.SideRecv} {
 		for _, c := range m.queueOf(on, side) {
 			if len(d.Waiters) < waiters {
-				i := slices.IndexFunc(c.arms, func(a core.Arm) bool { return a.On == on })
-				p := m.party(c, c.arms[i])
+				i := slices.IndexFunc(c.Arms, func(a core.Arm) bool { return a.On == on })
+				p := m.party(c, c.Arms[i])
 				p.Side = side
 				if p.Priority = c.prio; on.Kind == core.Election {
-					p.Value = c.arms[i].Value
+					p.Value = c.Arms[i].Value
 				}
 				d.Waiters = append(d.Waiters, p)
 			}
@@ -152,7 +152,7 @@ func (m *model) description(on core.Object, holders, waiters int) machine.Descri
 
 // queues returns the waiters of an object, one side after the other. A waiter on two sides is
 // returned twice.
-func (m *model) queues(on core.Object) (q []*modelCall) {
+func (m *Model) queues(on core.Object) (q []*Call) {
 	for _, side := range []core.Side{core.SideNone, core.SideSend, core.SideRecv} {
 		q = append(q, m.queueOf(on, side)...)
 	}
@@ -160,37 +160,37 @@ func (m *model) queues(on core.Object) (q []*modelCall) {
 }
 
 // queueOf returns the waiters on one side of an object.
-func (m *model) queueOf(on core.Object, side core.Side) []*modelCall {
-	return slices.DeleteFunc(m.queue(on), func(c *modelCall) bool {
-		return !slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == on && a.Side == side })
+func (m *Model) queueOf(on core.Object, side core.Side) []*Call {
+	return slices.DeleteFunc(m.Queue(on), func(c *Call) bool {
+		return !slices.ContainsFunc(c.Arms, func(a core.Arm) bool { return a.On == on && a.Side == side })
 	})
 }
 
-func (m *model) party(c *modelCall, a core.Arm) machine.Party {
+func (m *Model) party(c *Call, a core.Arm) machine.Party {
 	return machine.Party{
-		Session: c.s.id, Seq: c.seq, Metadata: c.s.metadata, Note: c.note, Trace: c.trace, Shared: a.Shared, N: a.N, Age: m.clock - c.since,
-		Delegated:    c.state == held && a.Delegated,
-		SinceRenewal: m.clock - c.s.renewedAt, TTL: c.s.ttl, Group: c.group,
-		Key: c.s.key != nil, Place: c.s.key != nil && c.s.key.place,
-		Revoked: c.state == held && c.delayedUntil == 0 && (c.s.revoked || c.recalledUntil != 0),
+		Session: c.Session.ID, Seq: c.Seq, Metadata: c.Session.metadata, Note: c.note, Trace: c.trace, Shared: a.Shared, N: a.N, Age: m.Clock - c.since,
+		Delegated:    c.State == Held && a.Delegated,
+		SinceRenewal: m.Clock - c.Session.RenewedAt, TTL: c.Session.TTL, Group: c.group,
+		Key: c.Session.Key != nil, Place: c.Session.Key != nil && c.Session.Key.Place,
+		Revoked: c.State == Held && c.DelayedUntil == 0 && (c.Session.revoked || c.recalledUntil != 0),
 	}
 }
 
 // listSessions executes a Sessions command.
-func (m *model) listSessions() {
+func (m *Model) listSessions() {
 	list := machine.SessionList{Index: m.index}
-	for _, s := range m.sessions {
-		if s.hasEnded || s.key != nil {
+	for _, s := range m.Sessions {
+		if s.HasEnded || s.Key != nil {
 			continue
 		}
 		info := machine.SessionInfo{
-			ID: s.id, Metadata: s.metadata, TTL: s.ttl, Remaining: s.renewedAt + s.ttl - m.clock, Revoked: s.revoked,
+			ID: s.ID, Metadata: s.metadata, TTL: s.TTL, Remaining: s.RenewedAt + s.TTL - m.Clock, Revoked: s.revoked,
 		}
-		for _, c := range m.calls {
+		for _, c := range m.Calls {
 			switch {
-			case c.s == s && c.state == held:
+			case c.Session == s && c.State == Held:
 				info.Holds++
-			case c.s == s && c.state == parked:
+			case c.Session == s && c.State == Parked:
 				info.Waits++
 			}
 		}
@@ -199,16 +199,16 @@ func (m *model) listSessions() {
 	m.record("sessions %+v", list)
 }
 
-func (m *model) deleteChan(s *modelSession, op *machine.Op) {
+func (m *Model) deleteChan(s *Session, op *machine.Op) {
 	waiting := int64(0)
-	for _, c := range m.calls {
-		for _, a := range c.arms {
-			if c.state == parked && a.On == op.On {
+	for _, c := range m.Calls {
+		for _, a := range c.Arms {
+			if c.State == Parked && a.On == op.On {
 				waiting++
 			}
 		}
 	}
-	switch ch := m.findChannel(op.On); {
+	switch ch := m.FindChannel(op.On); {
 	case waiting > 0:
 		m.reached["deletion of a channel that is waited for"]++
 		m.answer(s, op.Seq, core.Busy, waiting)
@@ -218,17 +218,17 @@ func (m *model) deleteChan(s *modelSession, op *machine.Op) {
 		m.reached["deletion of a channel with deliveries"]++
 		m.answer(s, op.Seq, core.Busy, ch.unacked())
 	default:
-		m.reached[cmp.Or(map[bool]string{true: "deleted a closed channel"}[ch.closed], "deleted a channel with elements")]++
-		m.allChannels = slices.DeleteFunc(m.allChannels, func(o *modelChan) bool { return o == ch })
-		m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
+		m.reached[cmp.Or(map[bool]string{true: "deleted a closed channel"}[ch.Closed], "deleted a channel with elements")]++
+		m.Channels = slices.DeleteFunc(m.Channels, func(o *Channel) bool { return o == ch })
+		m.addChange(&Call{Session: s, Seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
 		m.answerAndStore(s, op.Seq, core.Done, 0)
 	}
 }
 
 // removeIdleChannels removes channels that are no longer needed.
-func (m *model) removeIdleChannels() {
-	m.allChannels = slices.DeleteFunc(m.allChannels, func(ch *modelChan) bool {
-		idle := !ch.closed && !ch.resized && ch.policy == (core.RetryPolicy{}) && len(ch.elements) == 0 && len(m.queue(ch.on)) == 0
+func (m *Model) removeIdleChannels() {
+	m.Channels = slices.DeleteFunc(m.Channels, func(ch *Channel) bool {
+		idle := !ch.Closed && !ch.resized && ch.Policy == (core.RetryPolicy{}) && len(ch.Elements) == 0 && len(m.Queue(ch.On)) == 0
 		if idle {
 			m.reached["a channel vanished"]++
 		}
@@ -236,24 +236,24 @@ func (m *model) removeIdleChannels() {
 	})
 }
 
-func (m *model) channelObjects() (all []core.Object) {
-	for _, ch := range m.allChannels {
-		all = append(all, ch.on)
+func (m *Model) channelObjects() (all []core.Object) {
+	for _, ch := range m.Channels {
+		all = append(all, ch.On)
 	}
 	return all
 }
 
-func (m *model) describeChan(d *machine.Description) {
-	ch := m.findChannel(d.On)
+func (m *Model) describeChan(d *machine.Description) {
+	ch := m.FindChannel(d.On)
 	if ch == nil {
 		return
 	}
-	d.Stored, d.Limit, d.Held, d.Unacked = true, ch.capacity, int64(len(ch.elements)), ch.unacked()
-	d.Resized, d.Policy, d.Aside = ch.resized, ch.policy, int64(len(ch.aside()))
+	d.Stored, d.Limit, d.Held, d.Unacked = true, ch.Capacity, int64(len(ch.Elements)), ch.unacked()
+	d.Resized, d.Policy, d.Aside = ch.resized, ch.Policy, int64(len(ch.aside()))
 	if delayed := ch.delayed(); len(delayed) > 0 {
 		d.Delayed, d.DueIn = int64(len(delayed)), m.until(delayed[0].due)
 	}
-	if d.Bytes, d.Codec = ch.bytes(), ch.codec; ch.closed {
+	if d.Bytes, d.Codec = ch.bytes(), ch.Codec; ch.Closed {
 		d.State = core.ChannelClosed
 	}
 }

@@ -13,25 +13,25 @@ import (
 // This is the model of objects that expire: semaphores and maps with an idle timeout (rule E12), and
 // the results of onces (rule E5).
 
-type modelIdle struct{ timeout, lastUse int64 }
+type idleTimer struct{ timeout, lastUse int64 }
 
 // created gives a new semaphore or map the idle timeout of the current op.
-func (m *model) created(on core.Object) {
+func (m *Model) created(on core.Object) {
 	if m.idleTimeout != 0 {
-		m.idle[on] = modelIdle{m.idleTimeout, m.clock}
+		m.idle[on] = idleTimer{m.idleTimeout, m.Clock}
 	}
 }
 
 // use restarts an object's idle timeout, if it has one.
-func (m *model) use(on core.Object, by string) {
-	if i, ok := m.idle[on]; ok && i.lastUse < m.clock {
-		m.idle[on] = modelIdle{i.timeout, m.clock}
+func (m *Model) use(on core.Object, by string) {
+	if i, ok := m.idle[on]; ok && i.lastUse < m.Clock {
+		m.idle[on] = idleTimer{i.timeout, m.Clock}
 		m.reached["idle timeout restarted by "+by]++
 	}
 }
 
 // dropIdleTimeout removes an object's idle timeout, if it has one.
-func (m *model) dropIdleTimeout(on core.Object, by string) {
+func (m *Model) dropIdleTimeout(on core.Object, by string) {
 	if _, ok := m.idle[on]; ok {
 		delete(m.idle, on)
 		m.reached["idle timeout dropped by "+by]++
@@ -39,7 +39,7 @@ func (m *model) dropIdleTimeout(on core.Object, by string) {
 }
 
 // expiries returns the time at which each object expires.
-func (m *model) expiries() map[core.Object]int64 {
+func (m *Model) expiries() map[core.Object]int64 {
 	at := map[core.Object]int64{}
 	for on, i := range m.idle {
 		at[on] = i.lastUse + i.timeout
@@ -50,31 +50,31 @@ func (m *model) expiries() map[core.Object]int64 {
 	return at
 }
 
-func (m *model) expireObjects() {
-	at, nobody := m.expiries(), &modelSession{}
+func (m *Model) expireObjects() {
+	at, nobody := m.expiries(), &Session{}
 	byTime := func(a, b core.Object) int { return cmp.Or(cmp.Compare(at[a], at[b]), a.Compare(b)) }
 	for _, on := range slices.SortedFunc(maps.Keys(at), byTime) {
 		switch {
-		case at[on] > m.clock:
+		case at[on] > m.Clock:
 			return
 		case on.Kind == core.Once:
 			m.reached["a result expired"]++
-			m.doneOnces = slices.DeleteFunc(m.doneOnces, func(d modelDone) bool { return d.on == on })
-		case m.holderOf(on) != nil || len(m.queue(on)) > 0:
+			m.doneOnces = slices.DeleteFunc(m.doneOnces, func(d onceResult) bool { return d.on == on })
+		case m.holderOf(on) != nil || len(m.Queue(on)) > 0:
 			m.use(on, "being in use")
 			continue
 		case on.Kind == core.Map:
 			m.clearMap(nobody, &machine.Op{On: on})
-			m.maps = slices.DeleteFunc(m.maps, func(h *modelMap) bool { return h.name == on.Name })
+			m.maps = slices.DeleteFunc(m.maps, func(h *Map) bool { return h.name == on.Name })
 		default:
-			delete(m.limits, on)
+			delete(m.Semaphores, on)
 		}
 		m.dropIdleTimeout(on, fmt.Sprintf("expiry of kind %d", on.Kind))
-		m.addChange(&modelCall{s: nobody}, core.Arm{On: on}, machine.Change{Type: machine.ChangeRemoved})
+		m.addChange(&Call{Session: nobody}, core.Arm{On: on}, machine.Change{Type: machine.ChangeRemoved})
 	}
 }
 
-func (m *model) describeIdle(d *machine.Description) {
+func (m *Model) describeIdle(d *machine.Description) {
 	if i, ok := m.idle[d.On]; ok {
 		d.DueIn = m.until(i.lastUse + i.timeout)
 	}

@@ -19,20 +19,20 @@ import (
 
 const maxKeyTTL = 366 * 24 * time.Hour
 
-// A modelKey is what a key session has besides its call.
-type modelKey struct {
-	lock, owner, value string
-	place, confirmed   bool
+// A Key is what a key session has besides its call.
+type Key struct {
+	Lock, owner, Value string
+	Place, confirmed   bool
 }
 
 func lockOf(name string) core.Object { return core.Object{Kind: core.Lock, Name: name} }
 
-func (m *model) applyKeyOp(s *modelSession, seq core.Seq, op *keyop.Op) {
+func (m *Model) applyKeyOp(s *Session, seq core.Seq, op *keyop.Op) {
 	keys, status := m.lookAtKeys(op)
 	m.reached[fmt.Sprintf("key status %d", status)]++
 	created := slices.DeleteFunc(slices.Clone(keys), func(k keyop.Key) bool { return !k.Applied || k.Holder != keyop.HolderNone })
 	if r := m.checkKeyQuotas(op, len(created)); r.Status != keyop.OK {
-		m.answerResult(s, seq, modelResult{code: core.Done, data: string(r.Append(nil))})
+		m.answerResult(s, seq, result{code: core.Done, data: string(r.Append(nil))})
 		return
 	}
 	changes := op.Verb != keyop.Read && slices.ContainsFunc(keys, func(k keyop.Key) bool { return k.Applied })
@@ -47,7 +47,7 @@ func (m *model) applyKeyOp(s *modelSession, seq core.Seq, op *keyop.Op) {
 	default:
 		m.changeNoKey(op, keys)
 	}
-	r := modelResult{code: core.Done, data: string(keyop.Result{Status: status, Keys: keys}.Append(nil))}
+	r := result{code: core.Done, data: string(keyop.Result{Status: status, Keys: keys}.Append(nil))}
 	if changes {
 		r.value = int64(m.index)
 		m.storeResult(s, seq, r)
@@ -79,12 +79,13 @@ func validKeyOp(op *keyop.Op) bool {
 		return ok && op.If == 0 && !op.Queue
 	case keyop.ExtendTo, keyop.ExtendBy, keyop.Free:
 		return ok && !op.Queue
+	default:
+		return false
 	}
-	return false
 }
 
 // lookAtKeys describes the locks of an op, and says to which of them it applies.
-func (m *model) lookAtKeys(op *keyop.Op) (keys []keyop.Key, status keyop.Status) {
+func (m *Model) lookAtKeys(op *keyop.Op) (keys []keyop.Key, status keyop.Status) {
 	if !validKeyOp(op) {
 		return nil, keyop.Invalid
 	}
@@ -104,6 +105,7 @@ func (m *model) lookAtKeys(op *keyop.Op) (keys []keyop.Key, status keyop.Status)
 			applied = 0
 		}
 	}
+	m.reachedIf(applied > 1, "several keys in one op")
 	own := 0
 	for _, k := range keys {
 		if k.Holder == keyop.HolderKey {
@@ -117,7 +119,7 @@ func (m *model) lookAtKeys(op *keyop.Op) (keys []keyop.Key, status keyop.Status)
 		k := &keys[i]
 		k.Applied = k.Applied && applied > 0
 		if c := m.firstHolder(op.Names[i]); k.Applied && c != nil {
-			k.Token = c.token
+			k.Token = c.Token
 		}
 		if applied > 0 && op.Verb != keyop.Read {
 			k.Value, k.Metadata, k.Twin = "", "", ""
@@ -127,10 +129,10 @@ func (m *model) lookAtKeys(op *keyop.Op) (keys []keyop.Key, status keyop.Status)
 }
 
 // firstHolder returns the hold of a lock with the lowest id, or nil.
-func (m *model) firstHolder(name string) (first *modelCall) {
-	for _, c := range m.calls {
-		holds := c.state == held && slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == lockOf(name) })
-		if holds && (first == nil || c.id().Compare(first.id()) < 0) {
+func (m *Model) firstHolder(name string) (first *Call) {
+	for _, c := range m.Calls {
+		holds := c.State == Held && slices.ContainsFunc(c.Arms, func(a core.Arm) bool { return a.On == lockOf(name) })
+		if holds && (first == nil || c.ID().Compare(first.ID()) < 0) {
 			first = c
 		}
 	}
@@ -138,63 +140,64 @@ func (m *model) firstHolder(name string) (first *modelCall) {
 }
 
 // describeKey says who has a lock.
-func (m *model) describeKey(op *keyop.Op, name string) keyop.Key {
+func (m *Model) describeKey(op *keyop.Op, name string) keyop.Key {
 	c, k := m.firstHolder(name), keyop.Key{Holder: keyop.HolderOther}
-	switch q := m.queue(lockOf(name)); {
+	switch q := m.Queue(lockOf(name)); {
 	case c == nil && (op.Verb != keyop.Take || len(q) == 0):
 		return keyop.Key{Holder: keyop.HolderNone}
 	case c == nil:
 		m.reached["a free lock with a waiter"]++
 		c = q[0]
-	case c.delayedUntil != 0:
+	case c.DelayedUntil != 0:
 		m.reached["a holder in its lock-delay"]++
-		k.Remaining = time.Duration(c.delayedUntil - m.clock)
-	case c.s.ttl != 0:
-		k.Remaining = time.Duration(c.s.renewedAt + c.s.ttl - m.clock)
+		k.Remaining = time.Duration(c.DelayedUntil - m.Clock)
+	case c.Session.TTL != 0:
+		k.Remaining = time.Duration(c.Session.RenewedAt + c.Session.TTL - m.Clock)
 	}
-	k.Session = c.s.id
-	key := c.s.key
-	if key == nil || key.place || key.owner != op.Owner {
+	k.Session = c.Session.ID
+	key := c.Session.Key
+	if key == nil || key.Place || key.owner != op.Owner {
 		if op.Reveal {
-			k.Metadata = c.s.metadata
+			k.Metadata = c.Session.metadata
 		}
 		return k
 	}
 	if k.Holder = keyop.HolderKey; op.Reveal {
-		k.Value = key.value
+		k.Value = key.Value
 	}
-	if op.Verb == keyop.Take && key.value == op.Value && m.clock-c.since <= 1000*ms {
+	if op.Verb == keyop.Take && key.Value == op.Value && m.Clock-c.since <= 1000*ms {
 		m.reached["a twin"]++
-		k.Twin = c.s.metadata
+		k.Twin = c.Session.metadata
 	}
 	return k
 }
 
 // appliesTo says whether an op would apply to a lock if it had no others.
-func (m *model) appliesTo(op *keyop.Op, name string, k keyop.Key) (bool, keyop.Status) {
+func (m *Model) appliesTo(op *keyop.Op, name string, k keyop.Key) (bool, keyop.Status) {
 	c := m.firstHolder(name)
 	if c == nil {
 		return op.Verb == keyop.Take && k.Holder == keyop.HolderNone, keyop.OK
 	}
-	key := c.s.key
+	key := c.Session.Key
 	if key == nil {
 		m.reached["a native holder"]++
 		return false, keyop.OK
 	}
 	own := key.owner == op.Owner
-	if key.place {
-		return op.Verb == keyop.Take && own && key.value == op.Value, keyop.OK
+	if key.Place {
+		return op.Verb == keyop.Take && own && key.Value == op.Value, keyop.OK
 	}
 	matches := map[keyop.Match]bool{
-		keyop.MatchValue: own && key.value == op.Compare, keyop.MatchPrefix: own && strings.HasPrefix(key.value, op.Compare),
+		keyop.MatchValue: own && key.Value == op.Compare, keyop.MatchPrefix: own && strings.HasPrefix(key.Value, op.Compare),
 		keyop.MatchOwner: own, keyop.MatchAnyOwner: true,
 	}[op.Match]
 	switch {
 	case op.Match == keyop.MatchOwner && !own && op.Verb != keyop.Read:
 		return false, keyop.Forbidden
 	case !matches || op.Verb != keyop.Take && !m.fulfills(op, k.Remaining):
+		m.reachedIf(op.Verb == keyop.Take && own && key.Value == op.Value, "a Take refused by a key with its value")
 		return false, keyop.OK
-	case c.s.revoked && op.Verb != keyop.Read && op.Verb != keyop.Free:
+	case c.Session.revoked && op.Verb != keyop.Read && op.Verb != keyop.Free:
 		m.reached["a revoked key not extended"]++
 		return false, keyop.OK
 	case op.Verb == keyop.ExtendBy && k.Remaining != 0 && k.Remaining+op.TTL > maxKeyTTL:
@@ -206,7 +209,7 @@ func (m *model) appliesTo(op *keyop.Op, name string, k keyop.Key) (bool, keyop.S
 }
 
 // fulfills checks the conditions of an op for a key that has so much time left.
-func (m *model) fulfills(op *keyop.Op, left time.Duration) bool {
+func (m *Model) fulfills(op *keyop.Op, left time.Duration) bool {
 	now, then := math.Inf(1), math.Inf(1)
 	if left != 0 {
 		now = float64(left / time.Millisecond)
@@ -229,27 +232,27 @@ func (m *model) fulfills(op *keyop.Op, left time.Duration) bool {
 	return all
 }
 
-func (m *model) changeKey(op *keyop.Op, name string, k *keyop.Key) {
+func (m *Model) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 	if !k.Applied {
 		return
 	}
 	if k.Holder == keyop.HolderNone {
 		c := m.openKeySession(op, name, false)
-		m.grant(c, m.clock)
-		k.Created, k.Session, k.Token = true, c.s.id, c.token
+		m.grant(c, m.Clock)
+		k.Created, k.Session, k.Token = true, c.Session.ID, c.Token
 		return
 	}
-	s, ttl := m.session(k.Session), int64(op.TTL)
+	s, ttl := m.Session(k.Session), int64(op.TTL)
 	if op.Verb == keyop.Free {
 		m.endSession(s, machine.EndReleased)
 		return
 	}
-	if k.Created = s.key.place; k.Created {
+	if k.Created = s.Key.Place; k.Created {
 		m.reached["a place collected"]++
 	}
-	s.key.place, s.key.confirmed = false, !k.Created
+	s.Key.Place, s.Key.confirmed = false, !k.Created
 	if op.Verb == keyop.Take || op.SetValue {
-		s.key.value = op.Value
+		s.Key.Value = op.Value
 	}
 	switch {
 	case op.Verb == keyop.Take && !k.Created && !m.fulfills(op, k.Remaining):
@@ -258,50 +261,50 @@ func (m *model) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 		s.metadata = op.Metadata
 	case op.Verb == keyop.ExtendBy && ttl == 0:
 		return
-	case op.Verb == keyop.ExtendBy && s.ttl == 0:
+	case op.Verb == keyop.ExtendBy && s.TTL == 0:
 		ttl = 0
 	case op.Verb == keyop.ExtendBy:
 		ttl += int64(k.Remaining)
 	}
-	if ttl != 0 && (s.ttl == 0 || ttl < int64(k.Remaining)) {
+	if ttl != 0 && (s.TTL == 0 || ttl < int64(k.Remaining)) {
 		m.reached["a key shortened"]++
 	}
-	s.ttl, s.renewedAt = ttl, m.clock
+	s.TTL, s.RenewedAt = ttl, m.Clock
 }
 
 // openKeySession returns the call of a new key session. It neither waits nor holds yet.
-func (m *model) openKeySession(op *keyop.Op, name string, place bool) *modelCall {
-	s := &modelSession{
-		id: core.SessionID(len(m.sessions) + 1), metadata: op.Metadata, renewedAt: m.clock, last: 1, client: quota.Client(op.Client),
-		key: &modelKey{lock: name, owner: op.Owner, value: op.Value, place: place},
+func (m *Model) openKeySession(op *keyop.Op, name string, place bool) *Call {
+	s := &Session{
+		ID: m.newSessionID(), metadata: op.Metadata, RenewedAt: m.Clock, Last: 1, client: quota.Client(op.Client),
+		Key: &Key{Lock: name, owner: op.Owner, Value: op.Value, Place: place},
 	}
 	if !place {
-		s.ttl = int64(op.TTL)
+		s.TTL = int64(op.TTL)
 	}
-	m.ticket++
-	c := &modelCall{
-		s: s, seq: 1, state: closed, arms: []core.Arm{{On: lockOf(name), N: 1}}, commit: core.CommitAny,
-		ticket: m.ticket, since: m.clock,
+	m.Ticket++
+	c := &Call{
+		Session: s, Seq: 1, State: Closed, Arms: []core.Arm{{On: lockOf(name), N: 1}}, Commit: core.CommitAny,
+		ticket: m.Ticket, since: m.Clock,
 	}
-	m.sessions, m.calls = append(m.sessions, s), append(m.calls, c)
+	m.Sessions, m.Calls = append(m.Sessions, s), append(m.Calls, c)
 	return c
 }
 
 // changeNoKey has the side effects of a Read or of a refused op.
-func (m *model) changeNoKey(op *keyop.Op, keys []keyop.Key) {
+func (m *Model) changeNoKey(op *keyop.Op, keys []keyop.Key) {
 	for i, k := range keys {
 		if k.Holder == keyop.HolderKey && (k.Applied || op.Reveal) {
-			m.session(k.Session).key.confirmed = true
+			m.Session(k.Session).Key.confirmed = true
 		}
 		if op.Verb == keyop.Take {
-			m.withdraw(&modelCall{arms: []core.Arm{{On: lockOf(op.Names[i])}}}, "withdrawn by a Take")
+			m.withdraw(&Call{Arms: []core.Arm{{On: lockOf(op.Names[i])}}}, "withdrawn by a Take")
 		}
 	}
 	if !op.Queue {
 		return
 	}
-	for _, s := range m.keySessions() {
-		if *s.key == (modelKey{lock: op.Names[0], owner: op.Owner, value: op.Value, place: true}) {
+	for _, s := range m.KeySessions() {
+		if *s.Key == (Key{Lock: op.Names[0], owner: op.Owner, Value: op.Value, Place: true}) {
 			m.reached["a place kept"]++
 			return
 		}
@@ -315,31 +318,31 @@ func (m *model) changeNoKey(op *keyop.Op, keys []keyop.Key) {
 		m.reached["a place granted at once"]++
 		return
 	}
-	if c.state = parked; m.cycleThrough(c) > 0 {
+	if c.State = Parked; m.cycleThrough(c) > 0 {
 		m.reached["a place that would be a deadlock"]++
-		m.endSession(c.s, machine.EndReleased)
+		m.endSession(c.Session, machine.EndReleased)
 	}
 }
 
-// keySessions returns the live key sessions.
-func (m *model) keySessions() []*modelSession {
-	return slices.DeleteFunc(slices.Clone(m.sessions), func(s *modelSession) bool { return s.key == nil || s.hasEnded })
+// KeySessions returns the live key sessions.
+func (m *Model) KeySessions() []*Session {
+	return slices.DeleteFunc(slices.Clone(m.Sessions), func(s *Session) bool { return s.Key == nil || s.HasEnded })
 }
 
 // grantKey begins the time in which the client of a place must come for its lock.
-func (m *model) grantKey(s *modelSession) {
-	if s.key.place {
+func (m *Model) grantKey(s *Session) {
+	if s.Key.Place {
 		m.reached["the turn of a place"]++
-		s.ttl, s.renewedAt = 1000*ms, m.clock
+		s.TTL, s.RenewedAt = 1000*ms, m.Clock
 	}
 }
 
-func (m *model) undo(ids []core.SessionID) {
+func (m *Model) undo(ids []core.SessionID) {
 	for _, id := range ids {
-		switch s := m.session(id); {
-		case s == nil || s.key == nil || s.key.place:
+		switch s := m.Session(id); {
+		case s == nil || s.Key == nil || s.Key.Place:
 			m.reached["nothing to undo"]++
-		case s.key.confirmed:
+		case s.Key.confirmed:
 			m.reached["too late to undo"]++
 		default:
 			m.reached["undone"]++
@@ -348,21 +351,21 @@ func (m *model) undo(ids []core.SessionID) {
 	}
 }
 
-func (m *model) endPlaces(ids []core.SessionID) {
+func (m *Model) endPlaces(ids []core.SessionID) {
 	for _, id := range ids {
-		switch s := m.session(id); {
-		case s == nil || s.key == nil:
-		case !s.key.place:
+		switch s := m.Session(id); {
+		case s == nil || s.Key == nil:
+		case !s.Key.Place:
 			m.reached["EndPlaces for a key"]++
 		default:
-			m.reached[fmt.Sprintf("a place ended, in its turn: %v", s.ttl != 0)]++
+			m.reached[fmt.Sprintf("a place ended, in its turn: %v", s.TTL != 0)]++
 			m.endSession(s, machine.EndExpired)
 		}
 	}
 }
 
 // forgetKey ends a key session, which leaves nothing behind.
-func (m *model) forgetKey(s *modelSession, how machine.Ending) {
-	s.hasEnded, s.isForgotten = true, true
-	m.reached[fmt.Sprintf("key ending %d, place %v", how, s.key.place)]++
+func (m *Model) forgetKey(s *Session, how machine.Ending) {
+	s.HasEnded, s.isForgotten = true, true
+	m.reached[fmt.Sprintf("key ending %d, place %v", how, s.Key.Place)]++
 }

@@ -14,23 +14,23 @@ import (
 // This is the model of wait groups and onces. It keeps one element for each count of a wait group,
 // and a list of the onces that are done.
 
-type modelLatches struct {
-	added       []modelAdded
+type latches struct {
+	added       []task
 	cutGroups   map[core.Object]quota.Client // with the client that is charged
 	numAdds     int                          // number of Adds so far
-	doneOnces   []modelDone
+	doneOnces   []onceResult
 	failedOnces map[core.Object]bool // onces that were run in vain
 }
 
-// A modelAdded is one count of a wait group. since numbers the Add by which its session began to
+// A task is one count of a wait group. since numbers the Add by which its session began to
 // have counts.
-type modelAdded struct {
+type task struct {
 	on    core.Object
-	s     *modelSession
+	s     *Session
 	since int
 }
 
-type modelDone struct {
+type onceResult struct {
 	on      core.Object
 	how     int64
 	data    string
@@ -40,7 +40,8 @@ type modelDone struct {
 
 func isLatch(k core.Kind) bool { return k == core.WaitGroup || k == core.Once }
 
-func (l *modelLatches) count(on core.Object) (n int64) {
+// Count returns the counter of a wait group.
+func (l *latches) Count(on core.Object) (n int64) {
 	for _, a := range l.added {
 		if a.on == on {
 			n++
@@ -49,14 +50,14 @@ func (l *modelLatches) count(on core.Object) (n int64) {
 	return n
 }
 
-func (l *modelLatches) isCut(on core.Object) bool {
+func (l *latches) isCut(on core.Object) bool {
 	_, cut := l.cutGroups[on]
 	return cut
 }
 
-func (l *modelLatches) uncut(on core.Object) { delete(l.cutGroups, on) }
+func (l *latches) uncut(on core.Object) { delete(l.cutGroups, on) }
 
-func (l *modelLatches) result(on core.Object) *modelDone {
+func (l *latches) resultOf(on core.Object) *onceResult {
 	for i := range l.doneOnces {
 		if l.doneOnces[i].on == on {
 			return &l.doneOnces[i]
@@ -65,16 +66,16 @@ func (l *modelLatches) result(on core.Object) *modelDone {
 	return nil
 }
 
-func (m *model) holderOf(on core.Object) *modelCall {
-	for _, c := range m.calls {
-		if c.state == held && slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == on }) {
+func (m *Model) holderOf(on core.Object) *Call {
+	for _, c := range m.Calls {
+		if c.State == Held && slices.ContainsFunc(c.Arms, func(a core.Arm) bool { return a.On == on }) {
 			return c
 		}
 	}
 	return nil
 }
 
-func (m *model) admitLatch(commit core.Commit, a core.Arm) (core.Code, int64) {
+func (m *Model) admitLatch(commit core.Commit, a core.Arm) (core.Code, int64) {
 	plain := core.Arm{On: a.On, N: 1}
 	reads := plain
 	reads.Side = core.SideRecv
@@ -95,15 +96,15 @@ func (m *model) admitLatch(commit core.Commit, a core.Arm) (core.Code, int64) {
 
 // latchReady reports whether a wait for a wait group or a once could proceed now. All waiters of a
 // wait group proceed together, and a call that only reads a once blocks no other.
-func (m *model) latchReady(c *modelCall, a core.Arm) bool {
+func (m *Model) latchReady(c *Call, a core.Arm) bool {
 	if a.On.Kind == core.WaitGroup {
-		return m.count(a.On) == 0
+		return m.Count(a.On) == 0
 	}
-	if m.result(a.On) != nil {
+	if m.resultOf(a.On) != nil {
 		return true
 	}
-	first := !slices.ContainsFunc(m.calls, func(o *modelCall) bool {
-		return o != c && o.state == parked && before(o, c) < 0 && slices.ContainsFunc(o.arms, func(b core.Arm) bool {
+	first := !slices.ContainsFunc(m.Calls, func(o *Call) bool {
+		return o != c && o.State == Parked && before(o, c) < 0 && slices.ContainsFunc(o.Arms, func(b core.Arm) bool {
 			return b.On == a.On && b.Side == core.SideNone
 		})
 	})
@@ -111,31 +112,31 @@ func (m *model) latchReady(c *modelCall, a core.Arm) bool {
 }
 
 // finishLatchWait ends a wait that leaves no hold: for a wait group, or for a once that is done.
-func (m *model) finishLatchWait(c *modelCall, arm int) bool {
-	a, waited, several := c.arms[arm], c.state == parked, len(c.arms) > 1
-	switch done := m.result(a.On); {
+func (m *Model) finishLatchWait(c *Call, arm int) bool {
+	a, waited, several := c.Arms[arm], c.State == Parked, len(c.Arms) > 1
+	switch done := m.resultOf(a.On); {
 	case a.On.Kind == core.WaitGroup && m.isCut(a.On):
 		m.reachedWait("cut short", waited, several)
-		c.state = closed
-		m.answerResult(c.s, c.seq, modelResult{code: core.CutShort, arm: arm})
+		c.State = Closed
+		m.answerResult(c.Session, c.Seq, result{code: core.CutShort, arm: arm})
 	case a.On.Kind == core.WaitGroup:
 		m.reachedWait("at zero", waited, several)
-		c.state = closed
-		m.storeResult(c.s, c.seq, modelResult{code: core.Done, arm: arm})
+		c.State = Closed
+		m.storeResult(c.Session, c.Seq, result{code: core.Done, arm: arm})
 	case a.On.Kind == core.Once && done != nil:
 		m.reachedWait("read", waited, several)
 		if waited && a.Side == core.SideNone {
 			m.reached["read instead of running"]++
 		}
-		c.state = closed
-		r := modelResult{code: core.Done, value: done.how, arm: arm, data: done.data}
+		c.State = Closed
+		r := result{code: core.Done, value: done.how, arm: arm, data: done.data}
 		if waited && a.Side == core.SideNone && m.until(done.expires) != 0 {
 			r.expiresIn = 1
-			m.storeResult(c.s, c.seq, r)
+			m.storeResult(c.Session, c.Seq, r)
 		} else {
-			m.answerResult(c.s, c.seq, r)
+			m.answerResult(c.Session, c.Seq, r)
 		}
-		m.events[len(m.events)-1] += expiryText(m.until(done.expires))
+		m.events[len(m.events)-1] += timeLeftText(m.until(done.expires))
 	default:
 		if a.On.Kind == core.Once {
 			m.reachedWait("ran", waited, several)
@@ -148,7 +149,7 @@ func (m *model) finishLatchWait(c *modelCall, arm int) bool {
 	return true
 }
 
-func (m *model) reachedWait(state string, waited, several bool) {
+func (m *Model) reachedWait(state string, waited, several bool) {
 	m.reached[state]++
 	if waited {
 		m.reached[state+", waited"]++
@@ -158,9 +159,9 @@ func (m *model) reachedWait(state string, waited, several bool) {
 	}
 }
 
-func (m *model) add(s *modelSession, op *machine.Op) {
+func (m *Model) add(s *Session, op *machine.Op) {
 	const most = 1<<31 - 1
-	count, n := m.count(op.On), op.N
+	count, n := m.Count(op.On), op.N
 	switch {
 	case op.On.Name == "":
 		m.answer(s, op.Seq, core.Invalid, 256)
@@ -183,7 +184,7 @@ func (m *model) add(s *modelSession, op *machine.Op) {
 	if n > 0 {
 		m.increase(s, op.On, n)
 	}
-	for ; n < 0 && m.count(op.On) > 0; n++ {
+	for ; n < 0 && m.Count(op.On) > 0; n++ {
 		m.settleOne(s, op.On)
 	}
 	if op.Unfinished && op.N < 0 {
@@ -191,16 +192,16 @@ func (m *model) add(s *modelSession, op *machine.Op) {
 		if !m.isCut(op.On) {
 			m.cutGroups[op.On] = s.client
 		}
-		m.addChange(&modelCall{s: s}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeCutShort, N: -max(op.N, -most)})
+		m.addChange(&Call{Session: s}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeCutShort, N: -max(op.N, -most)})
 	}
 	m.reachedUnary(s, "unary added")
-	m.answerAndStore(s, op.Seq, core.Done, m.count(op.On))
+	m.answerAndStore(s, op.Seq, core.Done, m.Count(op.On))
 }
 
-func (m *model) increase(s *modelSession, on core.Object, n int64) {
-	if m.count(on) == 0 && m.isCut(on) {
+func (m *Model) increase(s *Session, on core.Object, n int64) {
+	if m.Count(on) == 0 && m.isCut(on) {
 		m.reached["a new round of a cut group"]++
-		if m.version < 12 {
+		if m.Version < 12 {
 			m.uncut(on)
 		}
 	}
@@ -212,13 +213,13 @@ func (m *model) increase(s *modelSession, on core.Object, n int64) {
 		}
 	}
 	for range n {
-		m.added = append(m.added, modelAdded{on, s, since})
+		m.added = append(m.added, task{on, s, since})
 	}
 }
 
 // settleOne removes one count that the session itself has added, or else one of the session that
 // has had some for the longest time.
-func (m *model) settleOne(s *modelSession, on core.Object) {
+func (m *Model) settleOne(s *Session, on core.Object) {
 	oldest := -1
 	for i, a := range m.added {
 		switch {
@@ -239,7 +240,7 @@ func (m *model) settleOne(s *modelSession, on core.Object) {
 }
 
 // returnBalances does to wait groups what the end of a session does.
-func (m *model) returnBalances(s *modelSession) {
+func (m *Model) returnBalances(s *Session) {
 	var groups []string
 	for _, a := range m.added {
 		if a.s == s {
@@ -250,27 +251,27 @@ func (m *model) returnBalances(s *modelSession) {
 	for _, name := range slices.Compact(groups) {
 		on := core.Object{Kind: core.WaitGroup, Name: name}
 		before := len(m.added)
-		m.added = slices.DeleteFunc(m.added, func(a modelAdded) bool { return a.s == s && a.on == on })
+		m.added = slices.DeleteFunc(m.added, func(a task) bool { return a.s == s && a.on == on })
 		lost := int64(before - len(m.added))
 		if !m.isCut(on) {
 			m.cutGroups[on] = s.client
 		}
-		if m.count(on) > 0 {
+		if m.Count(on) > 0 {
 			m.reached["cut, and others are left"]++
 		}
 		m.reachedUnary(s, "unary cut")
-		m.addChange(&modelCall{s: s}, core.Arm{On: on}, machine.Change{Type: machine.ChangeCutShort, N: lost})
+		m.addChange(&Call{Session: s}, core.Arm{On: on}, machine.Change{Type: machine.ChangeCutShort, N: lost})
 	}
 }
 
-func (m *model) complete(s *modelSession, op *machine.Op) {
-	c := m.call(s, op.Target)
+func (m *Model) complete(s *Session, op *machine.Op) {
+	c := m.Call(s, op.Target)
 	switch {
-	case c == nil || c.state != held:
+	case c == nil || c.State != Held:
 		m.reached["completed by a call that does not run"]++
 		m.answer(s, op.Seq, core.NotFound, 0)
 		return
-	case c.arms[0].On.Kind != core.Once:
+	case c.Arms[0].On.Kind != core.Once:
 		m.reached["completed another kind"]++
 		m.answer(s, op.Seq, core.Invalid, 0)
 		return
@@ -291,14 +292,14 @@ func (m *model) complete(s *modelSession, op *machine.Op) {
 	if c.arm > 0 {
 		m.reached["completed, run by a select"]++
 	}
-	m.doneOnces = append(m.doneOnces, modelDone{c.arms[0].On, op.N, op.Value, m.clock + cmp.Or(op.Keep, never), s.client})
+	m.doneOnces = append(m.doneOnces, onceResult{c.Arms[0].On, op.N, op.Value, m.Clock + cmp.Or(op.Keep, never), s.client})
 	m.release(c, machine.EndCompleted)
 	m.answerAndStore(s, op.Seq, core.Done, 0)
 }
 
 // noteFailedOnce remembers the onces whose hold ended without a result.
-func (m *model) noteFailedOnce(c *modelCall, why machine.Ending) {
-	for _, a := range c.arms {
+func (m *Model) noteFailedOnce(c *Call, why machine.Ending) {
+	for _, a := range c.Arms {
 		if a.On.Kind != core.Once || why == machine.EndCompleted {
 			continue
 		}
@@ -306,23 +307,24 @@ func (m *model) noteFailedOnce(c *modelCall, why machine.Ending) {
 			m.failedOnces = map[core.Object]bool{}
 		}
 		m.failedOnces[a.On] = true
+		m.reachedIf(why == machine.EndExpired, "the runner of a once lost its session")
 		if why == machine.EndDelayOver {
 			m.reached["a once in a lock-delay"]++
 		}
 	}
 }
 
-func (m *model) deleteLatch(s *modelSession, op *machine.Op) {
+func (m *Model) deleteLatch(s *Session, op *machine.Op) {
 	waiting := int64(0)
-	for _, c := range m.queue(op.On) {
-		for _, a := range c.arms {
+	for _, c := range m.Queue(op.On) {
+		for _, a := range c.Arms {
 			if a.On == op.On {
 				waiting++
 			}
 		}
 	}
-	count, run := m.count(op.On), m.holderOf(op.On) != nil
-	done := func(d modelDone) bool { return d.on == op.On }
+	count, run := m.Count(op.On), m.holderOf(op.On) != nil
+	done := func(d onceResult) bool { return d.on == op.On }
 	switch {
 	case waiting > 0:
 		m.reached["deletion with waiters"]++
@@ -337,7 +339,7 @@ func (m *model) deleteLatch(s *modelSession, op *machine.Op) {
 		m.reached[fmt.Sprintf("deleted kind %d", op.On.Kind)]++
 		m.uncut(op.On)
 		m.doneOnces = slices.DeleteFunc(m.doneOnces, done)
-		m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
+		m.addChange(&Call{Session: s, Seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
 		m.answerAndStore(s, op.Seq, core.Done, 0)
 	default:
 		m.answer(s, op.Seq, core.NotFound, 0)
@@ -346,30 +348,30 @@ func (m *model) deleteLatch(s *modelSession, op *machine.Op) {
 
 // latchObjects returns all wait groups that count or were cut short, and all onces that run or are
 // done.
-func (m *model) latchObjects() (all []core.Object) {
+func (m *Model) latchObjects() (all []core.Object) {
 	for _, a := range m.added {
 		all = append(all, a.on)
 	}
 	for _, d := range m.doneOnces {
 		all = append(all, d.on)
 	}
-	for _, c := range m.calls {
-		if c.state == held && isLatch(c.arms[0].On.Kind) {
-			all = append(all, c.arms[0].On)
+	for _, c := range m.Calls {
+		if c.State == Held && isLatch(c.Arms[0].On.Kind) {
+			all = append(all, c.Arms[0].On)
 		}
 	}
 	return slices.AppendSeq(all, maps.Keys(m.cutGroups))
 }
 
-func (m *model) describeLatch(d *machine.Description) {
+func (m *Model) describeLatch(d *machine.Description) {
 	if !slices.Contains(m.latchObjects(), d.On) {
 		return
 	}
-	d.Stored, d.Held = true, m.count(d.On)
+	d.Stored, d.Held = true, m.Count(d.On)
 	if m.isCut(d.On) {
 		d.State = core.WaitGroupCutShort
 	}
-	if done := m.result(d.On); done != nil {
+	if done := m.resultOf(d.On); done != nil {
 		d.State, d.Bytes = [...]core.State{1: core.OnceDone, core.OncePanicked}[done.how], int64(len(done.data))
 		d.DueIn = m.until(done.expires)
 	}

@@ -1,6 +1,7 @@
 package machine_test
 
 import (
+	"encoding/binary"
 	"math"
 	"slices"
 
@@ -9,108 +10,110 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// This is the model of limiters (rule E10). It has no timers: each entry refills all buckets. It also
-// has no floating-point numbers. Histories use only rates that divide a million, so that counting
-// billionths of tokens is exact.
+// This is the model of limiters (rule E10). It has no timers: each entry refills all buckets. Its rounding
+// errors therefore differ from the machine's, and tests must not let them decide. So no token may be due
+// exactly between two nanoseconds, and no bucket may have half a billionth of a token. This holds for whole
+// milliseconds at rates that divide a million, and at any time for rates that are odd multiples of a third.
 
-const (
-	oneToken = int64(1e9)
-	never    = int64(1) << 61
-	year     = 366 * 24 * 60 * minute
-)
+const oneToken = 1e9
 
-type modelLimiter struct {
-	rate         core.Rate
-	burst        int64
+// A Limiter is a token bucket.
+type Limiter struct {
+	Rate         core.Rate
+	Burst        int64
 	wasSet       bool
-	level        int64 // in billionths of a token
-	clock        int64 // up to which the bucket was refilled
-	fullSince    int64 // and unused
-	reservations []modelReservation
+	level        float64 // in billionths of a token
+	clock        int64   // up to which the bucket was refilled
+	fullSince    int64   // and unused
+	Reservations []Reservation
 	owner        quota.Client
 }
 
-type modelReservation struct {
-	ticket int
+// A Reservation is a promise of tokens at a fixed time.
+type Reservation struct {
+	Ticket int
 	n, at  int64
 	owner  quota.Client
 }
 
 func isLimiter(a core.Arm) bool { return a.On.Kind == core.Limiter }
 
-func (l *modelLimiter) infinite() bool { return l.rate.PerSecond() == math.MaxFloat64 }
+func (l *Limiter) infinite() bool { return l.Rate.PerSecond() == math.MaxFloat64 }
 
-func (l *modelLimiter) missing() int64 { return l.burst*oneToken - l.level }
+// lacking returns how many billionths the bucket lacks for n tokens.
+func (l *Limiter) lacking(n int64) float64 { return float64(n)*oneToken - l.level }
+
+func (l *Limiter) missing() float64 { return l.lacking(l.Burst) }
 
 // timeFor returns how long it takes to gather so many billionths of a token.
-func (l *modelLimiter) timeFor(amount int64) int64 {
+func (l *Limiter) timeFor(amount float64) int64 {
 	switch {
 	case amount <= 0 || l.infinite():
 		return 0
-	case l.rate == 0:
+	case l.Rate == 0:
 		return never
 	}
-	return amount / int64(l.rate.PerSecond())
+	return int64(math.Round(amount / l.Rate.PerSecond()))
 }
 
-func (l *modelLimiter) refill(until int64) {
-	switch full := l.clock + l.timeFor(l.missing()); {
+func (l *Limiter) refill(until int64) {
+	switch gain := float64(until-l.clock) * l.Rate.PerSecond(); {
 	case l.missing() == 0:
-	case full <= until:
-		l.level, l.fullSince = l.burst*oneToken, full
+	case gain >= l.missing():
+		l.level, l.fullSince = float64(l.Burst)*oneToken, l.clock+l.timeFor(l.missing())
 	default:
-		l.level += (until - l.clock) * int64(l.rate.PerSecond())
+		l.level += gain
 	}
 	l.clock = until
 }
 
-func (l *modelLimiter) take(n int64) {
-	l.level, l.fullSince = l.level-n*oneToken, l.clock
+func (l *Limiter) take(n int64) {
+	l.level, l.fullSince = l.level-float64(n)*oneToken, l.clock
 	if l.infinite() || l.missing() < 0 {
-		l.level = l.burst * oneToken
+		l.level = float64(l.Burst) * oneToken
 	}
 }
 
-func (l *modelLimiter) reserved() (n int64) {
-	for _, r := range l.reservations {
+func (l *Limiter) reserved() (n int64) {
+	for _, r := range l.Reservations {
 		n += r.n
 	}
 	return n
 }
 
 // delayOf returns how long n tokens take behind all reservations and behind waiters for so many tokens.
-func (l *modelLimiter) delayOf(n, ahead int64) int64 {
-	delay := l.timeFor((ahead+l.reserved()+n)*oneToken - l.level)
-	for _, r := range l.reservations {
-		delay = max(delay, r.at-l.clock+l.timeFor(n*oneToken))
+func (l *Limiter) delayOf(n, ahead int64) int64 {
+	delay := l.timeFor(l.lacking(ahead + l.reserved() + n))
+	for _, r := range l.Reservations {
+		delay = max(delay, r.at-l.clock+l.timeFor(float64(n)*oneToken))
 	}
 	return delay
 }
 
-func (m *model) refillLimiters() {
-	for _, l := range m.limiters {
-		for ; len(l.reservations) > 0 && l.reservations[0].at <= m.clock; l.reservations = l.reservations[1:] {
-			l.refill(l.reservations[0].at)
-			l.take(l.reservations[0].n)
+func (m *Model) refillLimiters() {
+	for _, l := range m.Limiters {
+		for ; len(l.Reservations) > 0 && l.Reservations[0].at <= m.Clock; l.Reservations = l.Reservations[1:] {
+			l.refill(l.Reservations[0].at)
+			l.take(l.Reservations[0].n)
 			m.reached["a reservation fell due"]++
 		}
-		l.refill(m.clock)
+		l.refill(m.Clock)
 	}
 }
 
-func (m *model) removeIdleLimiters() {
-	for on, l := range m.limiters {
-		if !l.wasSet && l.missing() == 0 && m.clock-l.fullSince >= minute && l.reserved()+m.wanted(on) == 0 {
-			delete(m.limiters, on)
+func (m *Model) removeIdleLimiters() {
+	for on, l := range m.Limiters {
+		if !l.wasSet && l.missing() == 0 && m.Clock-l.fullSince >= minute && l.reserved()+m.wanted(on) == 0 {
+			delete(m.Limiters, on)
 			m.reached["a limiter vanished"]++
 		}
 	}
 }
 
 // wanted returns the tokens of all arms that wait for a limiter.
-func (m *model) wanted(on core.Object) (n int64) {
-	for _, c := range m.queue(on) {
-		for _, a := range c.arms {
+func (m *Model) wanted(on core.Object) (n int64) {
+	for _, c := range m.Queue(on) {
+		for _, a := range c.Arms {
 			if a.On == on {
 				n += a.N
 			}
@@ -120,78 +123,98 @@ func (m *model) wanted(on core.Object) (n int64) {
 }
 
 // findLimiter returns the limiter that a request names. If it is new, the caller stores it.
-func (m *model) findLimiter(a core.Arm) (*modelLimiter, modelResult) {
-	switch l := m.limiters[a.On]; {
+func (m *Model) findLimiter(a core.Arm) (*Limiter, result) {
+	switch l := m.Limiters[a.On]; {
 	case a.On.Name == "":
 		return nil, invalid(256)
 	case a.Limit < -1 || a.Rate.PerSecond() < 0 || a.Shared:
 		return nil, invalid(0)
 	case l == nil && a.Limit == -1:
-		return nil, modelResult{code: core.NotFound}
+		return nil, result{code: core.NotFound}
 	case l == nil:
 		if limit := m.lacksOne(quota.Limiters); limit != 0 {
 			return nil, overLimit(limit)
 		}
-		return &modelLimiter{rate: a.Rate, burst: a.Limit, level: a.Limit * oneToken, clock: m.clock, fullSince: m.clock, owner: m.caller}, modelResult{}
-	case a.Limit == -1 || l.wasSet || a.Limit == l.burst && a.Rate == l.rate:
-		return l, modelResult{}
+		return &Limiter{Rate: a.Rate, Burst: a.Limit, level: float64(a.Limit) * oneToken, clock: m.Clock, fullSince: m.Clock, owner: m.caller}, result{}
+	case a.Limit == -1 || l.wasSet || a.Limit == l.Burst && a.Rate == l.Rate:
+		return l, result{}
 	default:
 		m.reached["other settings of a limiter"]++
-		return l, modelResult{code: core.Mismatch, value: l.burst}
+		return l, result{code: core.Mismatch, value: l.Burst}
 	}
 }
 
-func (m *model) admitTokens(a core.Arm) modelResult {
+func (m *Model) admitTokens(a core.Arm) result {
 	l, refusal := m.findLimiter(a)
 	switch {
 	case a.N < 1:
 		return invalid(1 << 40)
 	case refusal.code != 0:
 		return refusal
-	case a.N > l.burst && !l.infinite():
+	case a.N > l.Burst && !l.infinite():
 		m.reached["more than the burst"]++
-		return invalid(l.burst)
+		return invalid(l.Burst)
 	}
-	m.limiters[a.On] = l
-	return modelResult{}
+	m.Limiters[a.On] = l
+	return result{}
 }
 
-func (m *model) tokensReady(c *modelCall, a core.Arm) bool {
-	l := m.limiters[a.On]
-	switch q := m.queue(a.On); {
-	case l.level < a.N*oneToken && !l.infinite(), len(q) > 0 && before(q[0], c) < 0:
+func (m *Model) tokensReady(c *Call, a core.Arm) bool {
+	l := m.Limiters[a.On]
+	switch q := m.Queue(a.On); {
+	case l.timeFor(l.lacking(a.N)) > 0, len(q) > 0 && before(q[0], c) < 0:
 		return false
-	case slices.ContainsFunc(l.reservations, func(r modelReservation) bool { return r.ticket < c.ticket }):
+	case l.reservedBefore(c):
 		m.reached["waits behind a reservation"]++
 		return false
 	}
 	return true
 }
 
+func (l *Limiter) reservedBefore(c *Call) bool {
+	return len(l.Reservations) > 0 && l.Reservations[0].Ticket < c.ticket
+}
+
+// tokensDue returns when the first reservation or waiter of a limiter gets its tokens, or never.
+func (m *Model) tokensDue(on core.Object) int64 {
+	l, due := m.Limiters[on], never
+	if len(l.Reservations) > 0 {
+		due = l.Reservations[0].at
+	}
+	if q := m.Queue(on); len(q) > 0 && !l.reservedBefore(q[0]) {
+		for _, a := range q[0].Arms {
+			if a.On == on {
+				due = min(due, m.Clock+l.timeFor(l.lacking(a.N)))
+			}
+		}
+	}
+	return due
+}
+
 // takeTokens commits an arm on a limiter. It returns false for all other arms.
-func (m *model) takeTokens(c *modelCall, arm int) bool {
-	a := c.arms[arm]
+func (m *Model) takeTokens(c *Call, arm int) bool {
+	a := c.Arms[arm]
 	if !isLimiter(a) {
 		return false
 	}
-	m.reachedWait("took tokens", c.state == parked, len(c.arms) > 1)
-	m.reachedUnary(c.s, "unary took tokens")
-	m.limiters[a.On].take(a.N)
-	c.state = closed
-	m.storeResult(c.s, c.seq, modelResult{code: core.Done, value: m.clock, arm: arm})
+	m.reachedWait("took tokens", c.State == Parked, len(c.Arms) > 1)
+	m.reachedUnary(c.Session, "unary took tokens")
+	m.Limiters[a.On].take(a.N)
+	c.State = Closed
+	m.storeResult(c.Session, c.Seq, result{code: core.Done, value: m.Clock, arm: arm})
 	return true
 }
 
 // expectedWait counts all waiters, or none if the call overtakes one.
-func (m *model) expectedWait(c *modelCall) int64 {
-	a := c.arms[0]
-	if slices.ContainsFunc(m.queue(a.On), func(o *modelCall) bool { return o.prio < c.prio }) {
-		return m.limiters[a.On].delayOf(a.N, 0)
+func (m *Model) expectedWait(c *Call) int64 {
+	a := c.Arms[0]
+	if slices.ContainsFunc(m.Queue(a.On), func(o *Call) bool { return o.prio < c.prio }) {
+		return m.Limiters[a.On].delayOf(a.N, 0)
 	}
-	return m.limiters[a.On].delayOf(a.N, m.wanted(a.On))
+	return m.Limiters[a.On].delayOf(a.N, m.wanted(a.On))
 }
 
-func (m *model) applyLimiterOp(s *modelSession, op *machine.Op) modelResult {
+func (m *Model) applyLimiterOp(s *Session, op *machine.Op) result {
 	o := op.LimiterOp
 	a := core.Arm{On: op.On, N: o.Tokens, Limit: o.Burst, Rate: o.Rate}
 	switch o.Verb {
@@ -206,7 +229,7 @@ func (m *model) applyLimiterOp(s *modelSession, op *machine.Op) modelResult {
 		if refusal.code != 0 {
 			return refusal
 		}
-		m.limiters[a.On] = l
+		m.Limiters[a.On] = l
 		if l.take(a.N); l.level < 0 {
 			m.reached["adjusted into debt"]++
 		}
@@ -215,12 +238,12 @@ func (m *model) applyLimiterOp(s *modelSession, op *machine.Op) modelResult {
 	return invalid(0)
 }
 
-func (m *model) reserve(a core.Arm) modelResult {
-	m.ticket++
+func (m *Model) reserve(a core.Arm) result {
+	m.Ticket++
 	if refusal := m.admitTokens(a); refusal.code != 0 {
 		return refusal
 	}
-	l := m.limiters[a.On]
+	l := m.Limiters[a.On]
 	delay := l.delayOf(a.N, m.wanted(a.On))
 	switch {
 	case delay == 0:
@@ -229,26 +252,26 @@ func (m *model) reserve(a core.Arm) modelResult {
 		return done(0)
 	case delay > year:
 		m.reached["a reservation would never fall due"]++
-		return modelResult{code: core.TimedOut}
+		return result{code: core.TimedOut}
 	case m.wanted(a.On) > 0:
 		m.reached["reserved behind waiters"]++
 	}
 	if limit := m.lacksOne(quota.Reservations); limit != 0 {
 		return overLimit(limit)
 	}
-	l.reservations = append(l.reservations, modelReservation{m.ticket, a.N, m.clock + delay, m.caller})
-	return modelResult{code: core.Done, value: delay, data: reservationName(m.ticket)}
+	l.Reservations = append(l.Reservations, Reservation{m.Ticket, a.N, m.Clock + delay, m.caller})
+	return result{code: core.Done, value: delay, data: ReservationName(m.Ticket)}
 }
 
-func (m *model) cancelReservation(on core.Object, name string) modelResult {
+func (m *Model) cancelReservation(on core.Object, name string) result {
 	if len(name) != 8 {
 		return invalid(0)
 	}
-	if l := m.limiters[on]; l != nil {
-		for i, r := range l.reservations {
-			if reservationName(r.ticket) == name {
+	if l := m.Limiters[on]; l != nil {
+		for i, r := range l.Reservations {
+			if ReservationName(r.Ticket) == name {
 				m.reached["a reservation cancelled"]++
-				l.reservations = slices.Delete(l.reservations, i, i+1)
+				l.Reservations = slices.Delete(l.Reservations, i, i+1)
 				return done(r.n)
 			}
 		}
@@ -256,7 +279,7 @@ func (m *model) cancelReservation(on core.Object, name string) modelResult {
 	return done(0)
 }
 
-func (m *model) setLimiter(s *modelSession, op *machine.Op, a core.Arm) modelResult {
+func (m *Model) setLimiter(s *Session, op *machine.Op, a core.Arm) result {
 	rate, burst := op.LimiterOp.NewRate, op.LimiterOp.NewBurst
 	if rate == nil && burst == nil || rate != nil && rate.PerSecond() < 0 || burst != nil && *burst < 0 {
 		return invalid(0)
@@ -265,30 +288,36 @@ func (m *model) setLimiter(s *modelSession, op *machine.Op, a core.Arm) modelRes
 	if l == nil {
 		return refusal
 	}
-	m.limiters[a.On], l.wasSet = l, true
-	if rate != nil && *rate != l.rate {
-		m.reached["a new rate settled reservations"] += len(l.reservations)
+	m.Limiters[a.On], l.wasSet = l, true
+	if rate != nil && *rate != l.Rate {
+		m.reached["a new rate settled reservations"] += len(l.Reservations)
 		l.take(l.reserved())
-		l.rate, l.reservations = *rate, nil
+		l.Rate, l.Reservations = *rate, nil
 	}
 	if burst != nil {
-		l.burst = *burst
+		l.Burst = *burst
 	}
 	l.take(0)
-	for _, c := range m.queue(a.On) {
-		if !l.infinite() && slices.ContainsFunc(c.arms, func(b core.Arm) bool { return b.On == a.On && b.N > l.burst }) {
+	for _, c := range m.Queue(a.On) {
+		if !l.infinite() && slices.ContainsFunc(c.Arms, func(b core.Arm) bool { return b.On == a.On && b.N > l.Burst }) {
 			m.reached["refused by a lower burst"]++
 			m.cancelWait(c, "a resize")
-			m.answer(c.s, c.seq, core.Invalid, l.burst)
+			m.answer(c.Session, c.Seq, core.Invalid, l.Burst)
 		}
 	}
-	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: a.On}, machine.Change{Type: machine.ChangeResized, N: l.burst})
-	return done(l.burst)
+	m.addChange(&Call{Session: s, Seq: op.Seq}, core.Arm{On: a.On}, machine.Change{Type: machine.ChangeResized, N: l.Burst})
+	return done(l.Burst)
 }
 
-func (m *model) describeLimiter(d *machine.Description) {
-	if l := m.limiters[d.On]; l != nil {
-		d.Stored, d.Rate, d.Limit, d.Resized, d.Reserved = true, l.rate, l.burst, l.wasSet, l.reserved()
-		d.Tokens = float64(l.level-(l.reserved()+m.wanted(d.On))*oneToken) / float64(oneToken)
+// describeLimiter counts the tokens that are left for others once reservations and so many wanted ones are served.
+func (m *Model) describeLimiter(d *machine.Description, wanted int64) {
+	if l := m.Limiters[d.On]; l != nil {
+		d.Stored, d.Rate, d.Limit, d.Resized, d.Reserved = true, l.Rate, l.Burst, l.wasSet, l.reserved()
+		d.Tokens = roundTokens(-l.lacking(l.reserved()+wanted) / oneToken)
 	}
+}
+
+// ReservationName returns the name that the machine gives to the reservation with a ticket.
+func ReservationName(ticket int) string {
+	return string(binary.BigEndian.AppendUint64(nil, uint64(ticket)))
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
@@ -15,20 +14,21 @@ import (
 // This is the model of maps, each a list of entries in the order in which they were stored, and of
 // deletions.
 
-type modelMap struct {
+// A Map is a map with its entries.
+type Map struct {
 	name, codec string
-	pairs       []modelPair
+	pairs       []pair
 	owner       quota.Client
 }
 
-type modelPair struct {
+type pair struct {
 	key, value string
 	revision   uint64
 	owner      quota.Client
 }
 
-// findMap returns a map, or nil.
-func (m *model) findMap(on core.Object) *modelMap {
+// FindMap returns a map, or nil.
+func (m *Model) FindMap(on core.Object) *Map {
 	for _, h := range m.maps {
 		if on.Kind == core.Map && h.name == on.Name {
 			return h
@@ -37,58 +37,34 @@ func (m *model) findMap(on core.Object) *modelMap {
 	return nil
 }
 
-func (h *modelMap) find(key string) int {
+func (h *Map) find(key string) int {
 	if h == nil {
 		return -1
 	}
-	return slices.IndexFunc(h.pairs, func(p modelPair) bool { return p.key == key })
+	return slices.IndexFunc(h.pairs, func(p pair) bool { return p.key == key })
 }
 
 // bytes returns the size of all keys and values.
-func (h *modelMap) bytes() (n int64) {
+func (h *Map) bytes() (n int64) {
 	for _, p := range h.pairs {
 		n += int64(len(p.key) + len(p.value))
 	}
 	return n
 }
 
-// text formats all entries, sorted by key.
-func (h *modelMap) text() string {
-	if h == nil {
-		return ""
+// Sorted returns all entries, sorted by key.
+func (h *Map) Sorted() (pairs []table.Pair) {
+	for _, p := range cmp.Or(h, &Map{}).pairs {
+		pairs = append(pairs, table.Pair{Key: p.key, Entry: table.Entry{Value: p.value, Revision: p.revision}})
 	}
-	var b strings.Builder
-	for _, p := range slices.SortedFunc(slices.Values(h.pairs), func(a, b modelPair) int { return cmp.Compare(a.key, b.key) }) {
-		fmt.Fprintf(&b, " %q=%q@%d", p.key, p.value, p.revision)
-	}
-	return b.String()
-}
-
-// formatEntries formats the entries that a Load or a Range returned.
-func formatEntries(e *machine.Entries) string {
-	if e == nil {
-		return ""
-	}
-	return fmt.Sprintf(" at %d:%s", e.Revision, formatPairs(e.Pairs))
-}
-
-func formatPairs(pairs []table.Pair) string {
-	var b strings.Builder
-	for _, p := range pairs {
-		fmt.Fprintf(&b, " %q=%q@%d", p.Key, p.Value, p.Revision)
-	}
-	return b.String()
-}
-
-func formatRead(r machine.ReadResult) string {
-	return fmt.Sprintf("read index %d revision %d code %d value %d%s:%s",
-		r.Index, r.Revision, r.Code, r.Value, dataText(r.Data), formatPairs(r.Entries))
+	slices.SortFunc(pairs, func(a, b table.Pair) int { return cmp.Compare(a.Key, b.Key) })
+	return pairs
 }
 
 // checkMapOp returns why an op on a map is invalid whatever the map contains, or 0.
-func (m *model) checkMapOp(on core.Object, op *table.Op) (core.Code, int64) {
+func (m *Model) checkMapOp(on core.Object, op *table.Op) (core.Code, int64) {
 	keyless := op.Verb == table.Clear || op.Verb == table.Range
-	switch h := m.findMap(on); {
+	switch h := m.FindMap(on); {
 	case on.Name == "":
 		return core.Invalid, 256
 	case on.Kind != core.Map || op.Verb < 1 || op.Verb > 10:
@@ -107,7 +83,7 @@ func (m *model) checkMapOp(on core.Object, op *table.Op) (core.Code, int64) {
 
 // applyMapOp executes OpMap. The results of ops that can change a map are stored, even if this
 // one did not.
-func (m *model) applyMapOp(s *modelSession, op *machine.Op) {
+func (m *Model) applyMapOp(s *Session, op *machine.Op) {
 	t := op.MapOp
 	m.use(op.On, "a map op")
 	if code, value := m.checkMapOp(op.On, t); code != 0 {
@@ -115,7 +91,7 @@ func (m *model) applyMapOp(s *modelSession, op *machine.Op) {
 		m.answer(s, op.Seq, code, value)
 		return
 	}
-	h := m.findMap(op.On)
+	h := m.FindMap(op.On)
 	i := h.find(t.Key)
 	there, was := i >= 0, ""
 	if there {
@@ -124,16 +100,11 @@ func (m *model) applyMapOp(s *modelSession, op *machine.Op) {
 	m.reached[fmt.Sprintf("map verb %d, there %v", t.Verb, there)]++
 	switch t.Verb {
 	case table.Load:
-		m.answerRead(s, op, boolValue(there), was, fmt.Sprintf(" at %d:", m.revision))
+		m.answerRead(s, op, boolValue(there), was, nil)
 	case table.Range:
-		n := 0
-		if h != nil {
-			n = len(h.pairs)
-		}
-		if n > 1 {
-			m.reached["ranged over several"]++
-		}
-		m.answerRead(s, op, int64(n), "", fmt.Sprintf(" at %d:%s", m.revision, h.text()))
+		pairs := h.Sorted()
+		m.reachedIf(len(pairs) > 1, "ranged over several")
+		m.answerRead(s, op, int64(len(pairs)), "", pairs)
 	case table.Clear:
 		m.storeData(s, op.Seq, m.clearMap(s, op), "")
 	default:
@@ -142,9 +113,10 @@ func (m *model) applyMapOp(s *modelSession, op *machine.Op) {
 }
 
 // changeEntry executes the ops that can change one entry.
-func (m *model) changeEntry(s *modelSession, op *machine.Op, there bool, was string) {
+func (m *Model) changeEntry(s *Session, op *machine.Op, there bool, was string) {
 	t := op.MapOp
 	if t.Verb == table.CompareAndSwap || t.Verb == table.CompareAndDelete {
+		m.reachedIf(there && t.Verb == table.CompareAndSwap, fmt.Sprint("swapped ", was == t.Old))
 		there = there && was == t.Old
 	}
 	switch v := t.Verb; {
@@ -169,32 +141,32 @@ func boolValue(is bool) int64 {
 	return 0
 }
 
-func (m *model) storeEntry(s *modelSession, op *machine.Op) {
-	h := m.findMap(op.On)
+func (m *Model) storeEntry(s *Session, op *machine.Op) {
+	h := m.FindMap(op.On)
 	if h == nil {
-		h = &modelMap{name: op.On.Name, codec: op.MapOp.Codec, owner: s.client}
+		h = &Map{name: op.On.Name, codec: op.MapOp.Codec, owner: s.client}
 		m.maps = append(m.maps, h)
 		m.created(op.On)
 	}
 	m.entryChange(s, op, op.MapOp.Key, op.MapOp.Value, machine.ChangeStored)
-	h.pairs = slices.DeleteFunc(h.pairs, func(p modelPair) bool { return p.key == op.MapOp.Key })
-	h.pairs = append(h.pairs, modelPair{op.MapOp.Key, op.MapOp.Value, m.revision, s.client})
+	h.pairs = slices.DeleteFunc(h.pairs, func(p pair) bool { return p.key == op.MapOp.Key })
+	h.pairs = append(h.pairs, pair{op.MapOp.Key, op.MapOp.Value, m.Revision, s.client})
 }
 
-func (m *model) deleteEntry(s *modelSession, op *machine.Op, key string) {
-	h := m.findMap(op.On)
+func (m *Model) deleteEntry(s *Session, op *machine.Op, key string) {
+	h := m.FindMap(op.On)
 	i := h.find(key)
 	m.entryChange(s, op, key, h.pairs[i].value, machine.ChangeDeleted)
 	h.pairs = slices.Delete(h.pairs, i, i+1)
 }
 
-func (m *model) entryChange(s *modelSession, op *machine.Op, key, value string, t machine.ChangeType) {
-	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On, Value: value}, machine.Change{Type: t, N: 1, Key: key})
+func (m *Model) entryChange(s *Session, op *machine.Op, key, value string, t machine.ChangeType) {
+	m.addChange(&Call{Session: s, Seq: op.Seq}, core.Arm{On: op.On, Value: value}, machine.Change{Type: t, N: 1, Key: key})
 }
 
 // clearMap deletes all entries in the order of their keys, and returns how many there were.
-func (m *model) clearMap(s *modelSession, op *machine.Op) (n int64) {
-	h := m.findMap(op.On)
+func (m *Model) clearMap(s *Session, op *machine.Op) (n int64) {
+	h := m.FindMap(op.On)
 	for ; h != nil && len(h.pairs) > 0; n++ {
 		least := h.pairs[0].key
 		for _, p := range h.pairs {
@@ -210,70 +182,59 @@ func (m *model) clearMap(s *modelSession, op *machine.Op) (n int64) {
 
 // answerRead answers a read, whose result is not stored. A session without a stream remembers a
 // single value.
-func (m *model) answerRead(s *modelSession, op *machine.Op, value int64, data, entries string) {
-	r := modelResult{code: core.Done, value: value, data: data}
-	m.record("%s%s", r.text(s, op.Seq), entries)
+func (m *Model) answerRead(s *Session, op *machine.Op, value int64, data string, pairs []table.Pair) {
+	r := result{code: core.Done, value: value, data: data}
+	m.record("%s%s", r.text(s, op.Seq), entriesText(&machine.Entries{Revision: m.Revision, Pairs: pairs}))
 	if op.MapOp.Verb == table.Range {
 		m.reachedUnary(s, "unary range")
-		r = modelResult{code: core.Over}
+		r = result{code: core.Over}
 	}
 	m.endRequestOf(s, op.Seq, r)
 }
 
 // storeData answers a call and stores its result.
-func (m *model) storeData(s *modelSession, seq core.Seq, value int64, data string) {
-	m.storeResult(s, seq, modelResult{code: core.Done, value: value, data: data})
+func (m *Model) storeData(s *Session, seq core.Seq, value int64, data string) {
+	m.storeResult(s, seq, result{code: core.Done, value: value, data: data})
 }
 
 // mapObjects returns all maps.
-func (m *model) mapObjects() (all []core.Object) {
+func (m *Model) mapObjects() (all []core.Object) {
 	for _, h := range m.maps {
 		all = append(all, core.Object{Kind: core.Map, Name: h.name})
 	}
 	return all
 }
 
-func (m *model) describeMap(d *machine.Description) {
-	if h := m.findMap(d.On); h != nil {
+func (m *Model) describeMap(d *machine.Description) {
+	if h := m.FindMap(d.On); h != nil {
 		d.Held, d.Bytes, d.Codec, d.Stored = int64(len(h.pairs)), h.bytes(), h.codec, true
 	}
 }
 
-func dataText(data string) string {
-	if data == "" {
-		return ""
-	}
-	return fmt.Sprintf(", data %q", data)
-}
-
 // read executes a Read command.
-func (m *model) read(r *machine.Read) {
+func (m *Model) read(r *machine.Read) {
 	m.use(r.On, "a read")
-	h := m.findMap(r.On)
-	out := func(code core.Code, value int64, data, pairs string) {
-		m.record("read index %d revision %d code %d value %d%s:%s", m.index, m.revision, code, value, dataText(data), pairs)
-		m.reached[fmt.Sprintf("read code %d", code)]++
-	}
-	if r.Op.Verb != table.Load && r.Op.Verb != table.Range {
-		out(core.Invalid, 0, "", "")
-		return
-	}
-	if code, value := m.checkMapOp(r.On, &r.Op); code != 0 {
-		out(code, value, "", "")
-		return
-	}
+	out, h := machine.ReadResult{Index: m.index, Revision: m.Revision}, m.FindMap(r.On)
+	code, value := m.checkMapOp(r.On, &r.Op)
 	switch i := h.find(r.Op.Key); {
-	case r.Op.Verb == table.Range && h != nil:
-		out(core.Done, int64(len(h.pairs)), "", h.text())
-	case r.Op.Verb == table.Load && i >= 0:
-		out(core.Done, 1, h.pairs[i].value, "")
+	case r.Op.Verb != table.Load && r.Op.Verb != table.Range:
+		out.Code = core.Invalid
+	case code != 0:
+		out.Code, out.Value = code, value
+	case r.Op.Verb == table.Range:
+		out.Entries = h.Sorted()
+		out.Code, out.Value = core.Done, int64(len(out.Entries))
+	case i >= 0:
+		out.Code, out.Value, out.Data = core.Done, 1, h.pairs[i].value
 	default:
-		out(core.Done, 0, "", "")
+		out.Code = core.Done
 	}
+	m.reached[fmt.Sprintf("read code %d", out.Code)]++
+	m.record("read %+v", out)
 }
 
 // deleteObject executes OpDelete.
-func (m *model) deleteObject(s *modelSession, op *machine.Op) {
+func (m *Model) deleteObject(s *Session, op *machine.Op) {
 	switch {
 	case isLatch(op.On.Kind):
 		m.deleteLatch(s, op)
@@ -283,13 +244,13 @@ func (m *model) deleteObject(s *modelSession, op *machine.Op) {
 		return
 	}
 	waiting, permits := int64(0), int64(0)
-	for _, c := range m.calls {
-		for _, a := range c.arms {
+	for _, c := range m.Calls {
+		for _, a := range c.Arms {
 			switch {
 			case a.On != op.On:
-			case c.state == parked:
+			case c.State == Parked:
 				waiting++
-			case c.state == held:
+			case c.State == Held:
 				permits += a.N
 			}
 		}
@@ -302,23 +263,23 @@ func (m *model) deleteObject(s *modelSession, op *machine.Op) {
 	code, value := core.Done, int64(0)
 	switch op.On.Kind {
 	case core.Map:
-		if m.clearMap(s, op); m.findMap(op.On) == nil {
+		if m.clearMap(s, op); m.FindMap(op.On) == nil {
 			code = core.NotFound
 		}
-		m.maps = slices.DeleteFunc(m.maps, func(h *modelMap) bool { return h.name == op.On.Name })
+		m.maps = slices.DeleteFunc(m.maps, func(h *Map) bool { return h.name == op.On.Name })
 	case core.Limiter:
-		if m.limiters[op.On] == nil {
+		if m.Limiters[op.On] == nil {
 			code = core.NotFound
 		}
-		delete(m.limiters, op.On)
+		delete(m.Limiters, op.On)
 	case core.Semaphore:
 		switch {
-		case m.limits[op.On] == nil:
+		case m.Semaphores[op.On] == nil:
 			code = core.NotFound
 		case permits > 0:
 			code, value = core.Busy, permits
 		default:
-			delete(m.limits, op.On)
+			delete(m.Semaphores, op.On)
 		}
 	default:
 		code = core.Invalid
@@ -329,6 +290,6 @@ func (m *model) deleteObject(s *modelSession, op *machine.Op) {
 		return
 	}
 	m.dropIdleTimeout(op.On, "a delete")
-	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
+	m.addChange(&Call{Session: s, Seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
 	m.answerAndStore(s, op.Seq, core.Done, 0)
 }

@@ -9,13 +9,13 @@ import (
 
 // This is the model of op dispatch.
 
-func (m *model) execute(s *modelSession, op *machine.Op) {
+func (m *Model) execute(s *Session, op *machine.Op) {
 	if n := len(machine.AppendCommand(nil, &machine.Frame{Ops: []machine.Op{*op}})) - len(machine.AppendCommand(nil, &machine.Frame{})); n > op.SizeBound() {
 		m.record("an op of type %d has %d bytes, more than its bound of %d", op.Type, n, op.SizeBound())
 	}
 	m.caller, m.refusal, m.idleTimeout = s.client, "", op.IdleTimeout
 	switch {
-	case m.version < 12 && (op.OverLimit || op.OmitReason || slices.ContainsFunc(op.Wait.Arms, isFresh)):
+	case m.Version < 12 && (op.OverLimit || op.OmitReason || slices.ContainsFunc(op.Wait.Arms, isFresh)):
 		m.reached["refused before version 12"]++
 		m.answer(s, op.Seq, core.Invalid, 0)
 	case op.IdleTimeout != 0 && (op.IdleTimeout < 1_000*ms || op.IdleTimeout > 10*year):
@@ -26,7 +26,7 @@ func (m *model) execute(s *modelSession, op *machine.Op) {
 	}
 }
 
-func (m *model) dispatch(s *modelSession, op *machine.Op) {
+func (m *Model) dispatch(s *Session, op *machine.Op) {
 	switch op.Type {
 	case machine.OpWait:
 		m.wait(s, op)
@@ -84,17 +84,17 @@ func (m *model) dispatch(s *modelSession, op *machine.Op) {
 	}
 }
 
-func (m *model) end(s *modelSession, op *machine.Op) {
+func (m *Model) end(s *Session, op *machine.Op) {
 	if op.Target == 0 || op.Target >= op.Seq {
 		m.answer(s, op.Seq, core.Invalid, 0)
 		return
 	}
-	switch c := m.call(s, op.Target); {
+	switch c := m.Call(s, op.Target); {
 	case c == nil:
-	case c.state == held:
+	case c.State == Held:
 		c.unused = op.Unused
 		m.letGo(c, machine.EndReleased)
-	case c.state == parked:
+	case c.State == Parked:
 		m.cancelWait(c, "a cancel")
 	}
 	m.answer(s, op.Seq, core.Done, 0)

@@ -10,12 +10,12 @@ import (
 
 // This is the model of the options of waits, and of minimum holds (rule E1).
 
-func done(value int64) modelResult { return modelResult{code: core.Done, value: value} }
+func done(value int64) result { return result{code: core.Done, value: value} }
 
-func invalid(limit int64) modelResult { return modelResult{code: core.Invalid, value: limit} }
+func invalid(limit int64) result { return result{code: core.Invalid, value: limit} }
 
 // answerOp answers an op, and stores the result unless it is a refusal.
-func (m *model) answerOp(s *modelSession, op *machine.Op, r modelResult) {
+func (m *Model) answerOp(s *Session, op *machine.Op, r result) {
 	if r.code == core.Done {
 		m.storeResult(s, op.Seq, r)
 	} else {
@@ -24,7 +24,7 @@ func (m *model) answerOp(s *modelSession, op *machine.Op, r modelResult) {
 }
 
 // admitOptions checks the group, the minimum hold and FailFast of a wait.
-func (m *model) admitOptions(w *machine.Wait) modelResult {
+func (m *Model) admitOptions(w *machine.Wait) result {
 	const day = 24 * 60 * minute
 	switch {
 	case len(w.Group) > 256:
@@ -42,48 +42,42 @@ func (m *model) admitOptions(w *machine.Wait) modelResult {
 			return invalid(0)
 		}
 	}
-	return modelResult{}
+	return result{}
 }
 
 // letGo takes a hold from its client. It stays for its minimum time and, if it was lost, for its
 // lock-delay.
-func (m *model) letGo(c *modelCall, how machine.Ending) {
+func (m *Model) letGo(c *Call, how machine.Ending) {
 	until := c.since + c.minHold
-	if until > m.clock {
+	if until > m.Clock {
 		m.reached[fmt.Sprintf("before the minimum time, ending %d", how)]++
-		m.reachedUnary(c.s, "unary before the minimum time")
+		m.reachedUnary(c.Session, "unary before the minimum time")
+		m.reachedIf(c.unused, "unused before the minimum time")
 	}
-	if how == machine.EndExpired || how == machine.EndReplaced || c.s.revoked || c.recalledUntil != 0 {
-		until = max(until, m.clock+c.delay)
+	if how == machine.EndExpired || how == machine.EndReplaced || c.Session.revoked || c.recalledUntil != 0 {
+		until = max(until, m.Clock+c.LockDelay)
 	}
 	switch {
-	case c.delayedUntil != 0 && how != machine.EndRevoked:
-	case until <= m.clock || how == machine.EndRevoked || c.unused:
+	case c.DelayedUntil != 0 && how != machine.EndRevoked:
+	case until <= m.Clock || how == machine.EndRevoked || c.unused:
 		m.release(c, how)
 	default:
-		c.delayedUntil = until
-		for _, a := range c.arms {
-			m.addChange(c, a, machine.Change{Type: machine.ChangeDelayed, N: a.N, Held: m.clock - c.since, Ending: how})
+		c.DelayedUntil = until
+		for _, a := range c.Arms {
+			m.addChange(c, a, machine.Change{Type: machine.ChangeDelayed, N: a.N, Held: m.Clock - c.since, Ending: how})
 		}
-		m.reachedUnary(c.s, "unary lock-delay")
-		m.endRequestOf(c.s, c.seq, modelResult{code: core.Over})
+		m.reachedIf(until > c.since+c.minHold, "a lock-delay began")
+		m.reachedUnary(c.Session, "unary lock-delay")
+		m.endRequestOf(c.Session, c.Seq, result{code: core.Over})
 	}
 }
 
 // timeLeft returns what the retry of a request learns about the expiry of a once.
-func (m *model) timeLeft(r *modelRequest, arms []core.Arm) int64 {
+func (m *Model) timeLeft(r *request, arms []core.Arm) int64 {
 	for i, a := range arms {
 		if i == r.arm && a.On.Kind == core.Once && r.code == core.Done {
-			return m.until(cmp.Or(m.result(a.On), &modelDone{expires: m.clock + 1}).expires)
+			return m.until(cmp.Or(m.resultOf(a.On), &onceResult{expires: m.Clock + 1}).expires)
 		}
 	}
 	return 0
-}
-
-// until returns how long it is until a time, or 0 if that never comes.
-func (m *model) until(at int64) int64 {
-	if at >= never {
-		return 0
-	}
-	return at - m.clock
 }

@@ -14,16 +14,16 @@ import (
 // This is the model of quotas (rules Q1 to Q7). It has no counters: every check recounts all usage.
 // Histories are too small to reach a default limit, so the model knows only configured ones.
 
-type modelQuotas struct {
+type quotaState struct {
 	quotas  map[quota.Client]quota.Quota
 	caller  quota.Client // of the current op
 	refusal string       // the encoded limit that the current op last exceeded
 }
 
-// A modelUsage contains the usage of each client and of quota.Cluster.
-type modelUsage map[quota.Client]quota.Amounts
+// An Usage contains the usage of each client and of quota.Cluster.
+type Usage map[quota.Client]quota.Amounts
 
-func (u modelUsage) add(c quota.Client, r quota.Resource, n int) {
+func (u Usage) add(c quota.Client, r quota.Resource, n int) {
 	for _, c := range []quota.Client{c, quota.Cluster} {
 		amounts := u[c]
 		amounts[r] += int64(n)
@@ -35,39 +35,40 @@ func elementSize(value string) int { return len(value) + 128 }
 
 func entrySize(key, value string) int { return len(key) + len(value) + 256 }
 
-func (m *model) usage() modelUsage {
-	u := modelUsage{}
-	for _, s := range m.sessions {
+// Usage counts what each client uses.
+func (m *Model) Usage() Usage {
+	u := Usage{}
+	for _, s := range m.Sessions {
 		switch {
-		case s.hasEnded:
-		case s.key != nil:
+		case s.HasEnded:
+		case s.Key != nil:
 			u.add(s.client, quota.RedisKeys, 1)
 		default:
 			u.add(s.client, quota.Sessions, 1)
 		}
 	}
-	for _, c := range m.calls {
+	for _, c := range m.Calls {
 		u.addCall(c)
 	}
-	u.addLatches(&m.modelLatches)
+	u.addLatches(&m.latches)
 	u.addObjects(m)
 	u.addResults(m)
 	return u
 }
 
-func (u modelUsage) addCall(c *modelCall) {
-	client := c.s.client
-	if c.state == parked {
-		u.add(client, quota.Waits, len(c.arms))
-		u.add(client, quota.WaitingBytes, valueSize(c.arms)+len(c.signal))
+func (u Usage) addCall(c *Call) {
+	client := c.Session.client
+	if c.State == Parked {
+		u.add(client, quota.Waits, len(c.Arms))
+		u.add(client, quota.WaitingBytes, valueSize(c.Arms)+len(c.signal))
 		u.add(client, quota.NamedHolds, len(c.namedHolds))
 	}
-	for _, a := range c.arms {
+	for _, a := range c.Arms {
 		switch {
-		case c.state != held:
+		case c.State != Held:
 		case a.On.Kind == core.Lock, isSemaphore(a):
 			u.add(client, quota.Holds, 1)
-			u.add(client, quota.SlotRanges, len(c.slotRanges(a)))
+			u.add(client, quota.SlotRanges, len(c.SlotRanges(a)))
 		case isElection(a):
 			u.add(client, quota.Leaderships, 1)
 		case a.On.Kind == core.Once:
@@ -83,7 +84,7 @@ func valueSize(arms []core.Arm) (n int) {
 	return n
 }
 
-func (u modelUsage) addLatches(l *modelLatches) {
+func (u Usage) addLatches(l *latches) {
 	for i, a := range l.added {
 		if slices.Index(l.added, a) == i {
 			u.add(a.s.client, quota.WaitGroups, 1)
@@ -98,13 +99,13 @@ func (u modelUsage) addLatches(l *modelLatches) {
 	}
 }
 
-func (u modelUsage) addObjects(m *model) {
-	for _, l := range m.limits {
+func (u Usage) addObjects(m *Model) {
+	for _, l := range m.Semaphores {
 		u.add(l.owner, quota.Semaphores, 1)
 	}
-	for _, l := range m.limiters {
+	for _, l := range m.Limiters {
 		u.add(l.owner, quota.Limiters, 1)
-		for _, r := range l.reservations {
+		for _, r := range l.Reservations {
 			u.add(r.owner, quota.Reservations, 1)
 		}
 	}
@@ -114,29 +115,29 @@ func (u modelUsage) addObjects(m *model) {
 			u.add(p.owner, quota.MapBytes, entrySize(p.key, p.value))
 		}
 	}
-	for _, ch := range m.allChannels {
+	for _, ch := range m.Channels {
 		u.add(ch.owner, quota.Channels, 1)
-		for _, e := range ch.elements {
-			dead := cmp.Or(e.dead, &core.DeadLetter{})
-			u.add(e.owner, quota.ChannelBytes, elementSize(e.value+dead.Channel+dead.Reason))
+		for _, e := range ch.Elements {
+			dead := cmp.Or(e.Dead, &core.DeadLetter{})
+			u.add(e.owner, quota.ChannelBytes, elementSize(e.Value+dead.Channel+dead.Reason))
 		}
 	}
 }
 
 // exceeded returns the limit that keeps a client's usage from growing by own and the cluster's by
 // total, or the zero Usage.
-func (m *model) exceeded(c quota.Client, r quota.Resource, own, total int) quota.Usage {
+func (m *Model) exceeded(c quota.Client, r quota.Resource, own, total int) quota.Usage {
 	return m.exceededBeyond(0, c, r, own, total)
 }
 
 // exceededBeyond is like exceeded for a call that has an overdraft.
-func (m *model) exceededBeyond(overdraft int64, c quota.Client, r quota.Resource, own, total int) quota.Usage {
+func (m *Model) exceededBeyond(overdraft int64, c quota.Client, r quota.Resource, own, total int) quota.Usage {
 	cluster := cmp.Or(m.quotas[quota.Cluster].Limits[r], never)
 	limit := cmp.Or(m.quotas[c].Limits[r], cluster-cluster/2)
 	if limit == never/2 {
 		return quota.Usage{}
 	}
-	u := m.usage()
+	u := m.Usage()
 	ownAfter, free := u[c][r]+int64(own), cluster+overdraft-u[quota.Cluster][r]-int64(total)
 	switch {
 	case own > 0 && ownAfter > limit+overdraft:
@@ -157,10 +158,10 @@ func (m *model) exceededBeyond(overdraft int64, c quota.Client, r quota.Resource
 }
 
 // lacks returns the limit that keeps the caller from using n more of a resource, or 0.
-func (m *model) lacks(r quota.Resource, n int) int64 { return m.lacksToReplace(r, n, m.caller, 0) }
+func (m *Model) lacks(r quota.Resource, n int) int64 { return m.lacksToReplace(r, n, m.caller, 0) }
 
 // lacksToReplace is like lacks for a call that also removes a record of the given owner and size.
-func (m *model) lacksToReplace(r quota.Resource, n int, owner quota.Client, size int) int64 {
+func (m *Model) lacksToReplace(r quota.Resource, n int, owner quota.Client, size int) int64 {
 	own := n
 	if owner == m.caller {
 		own -= size
@@ -173,7 +174,7 @@ func (m *model) lacksToReplace(r quota.Resource, n int, owner quota.Client, size
 }
 
 // lacksOne returns the first limit that keeps the caller from using one more of each resource, or 0.
-func (m *model) lacksOne(resources ...quota.Resource) int64 {
+func (m *Model) lacksOne(resources ...quota.Resource) int64 {
 	for _, r := range resources {
 		if limit := m.lacks(r, 1); limit != 0 {
 			return limit
@@ -190,10 +191,10 @@ func limited(limit int64) (core.Code, int64) {
 	return core.Limit, limit
 }
 
-func overLimit(limit int64) modelResult { return modelResult{code: core.Limit, value: limit} }
+func overLimit(limit int64) result { return result{code: core.Limit, value: limit} }
 
 // rejectedBy rejects an op unless limit is 0, and reports whether it did.
-func (m *model) rejectedBy(s *modelSession, op *machine.Op, limit int64) bool {
+func (m *Model) rejectedBy(s *Session, op *machine.Op, limit int64) bool {
 	if limit != 0 {
 		m.answer(s, op.Seq, core.Limit, limit)
 	}
@@ -201,9 +202,9 @@ func (m *model) rejectedBy(s *modelSession, op *machine.Op, limit int64) bool {
 }
 
 // lacksForWaiter checks one more waiting call, and applies the overdraft for jobs (rule Q7).
-func (m *model) lacksForWaiter(arms []core.Arm, namesHolds bool) int64 {
+func (m *Model) lacksForWaiter(arms []core.Arm, namesHolds bool) int64 {
 	jobs := m.jobsOfCaller()
-	if m.version < 12 || slices.ContainsFunc(arms, func(a core.Arm) bool { return a.Ack }) {
+	if m.Version < 12 || slices.ContainsFunc(arms, func(a core.Arm) bool { return a.Ack }) {
 		jobs = 0
 	}
 	if u := m.exceededBeyond(jobs, m.caller, quota.Waits, 1, 1); u.Limit != 0 {
@@ -218,23 +219,23 @@ func (m *model) lacksForWaiter(arms []core.Arm, namesHolds bool) int64 {
 	return 0
 }
 
-func (m *model) jobsOfCaller() (n int64) {
-	for _, ch := range m.allChannels {
-		n += int64(len(ch.where(func(e *modelElement) bool { return e.holder != nil && e.holder.s.client == m.caller })))
+func (m *Model) jobsOfCaller() (n int64) {
+	for _, ch := range m.Channels {
+		n += int64(len(ch.where(func(e *Element) bool { return e.holder != nil && e.holder.Session.client == m.caller })))
 	}
 	return n
 }
 
 // lacksToPark checks a call that has to wait, and would keep the given holds.
-func (m *model) lacksToPark(arms []core.Arm, holds []core.ID) int64 {
+func (m *Model) lacksToPark(arms []core.Arm, holds []core.ID) int64 {
 	if limit := m.lacksForWaiter(arms, len(holds) > 0); limit != 0 {
 		return limit
 	}
 	return m.lacks(quota.WaitingBytes, valueSize(arms))
 }
 
-func (m *model) lacksToRun(once core.Object) int64 {
-	if m.result(once) != nil || m.holderOf(once) != nil {
+func (m *Model) lacksToRun(once core.Object) int64 {
+	if m.resultOf(once) != nil || m.holderOf(once) != nil {
 		return 0
 	}
 	if limit := m.lacksOne(quota.Onces); limit != 0 {
@@ -243,15 +244,15 @@ func (m *model) lacksToRun(once core.Object) int64 {
 	return m.lacks(quota.OnceBytes, 65536)
 }
 
-func (m *model) lacksToAdd(s *modelSession, on core.Object) int64 {
-	if slices.ContainsFunc(m.added, func(a modelAdded) bool { return a.on == on && a.s == s }) {
+func (m *Model) lacksToAdd(s *Session, on core.Object) int64 {
+	if slices.ContainsFunc(m.added, func(a task) bool { return a.on == on && a.s == s }) {
 		return 0
 	}
-	return m.lacksToReplace(quota.WaitGroups, 1, m.cutGroups[on], int(boolValue(m.version < 12 && m.isCut(on) && m.count(on) == 0)))
+	return m.lacksToReplace(quota.WaitGroups, 1, m.cutGroups[on], int(boolValue(m.Version < 12 && m.isCut(on) && m.Count(on) == 0)))
 }
 
-func (m *model) lacksToStore(on core.Object, key, value string) int64 {
-	h := m.findMap(on)
+func (m *Model) lacksToStore(on core.Object, key, value string) int64 {
+	h := m.FindMap(on)
 	if h == nil {
 		if limit := m.lacksOne(quota.Maps); limit != 0 {
 			return limit
@@ -264,9 +265,9 @@ func (m *model) lacksToStore(on core.Object, key, value string) int64 {
 }
 
 // lacksForChannel checks an arm that might store an element or create its channel.
-func (m *model) lacksForChannel(a core.Arm) int64 {
-	ch := m.findChannel(a.On)
-	if to := cmp.Or(ch, &modelChan{capacity: a.Limit}); a.Side == core.SideSend && to.capacity != 0 && !to.closed {
+func (m *Model) lacksForChannel(a core.Arm) int64 {
+	ch := m.FindChannel(a.On)
+	if to := cmp.Or(ch, &Channel{Capacity: a.Limit}); a.Side == core.SideSend && to.Capacity != 0 && !to.Closed {
 		if limit := m.lacksToSend(to, elementSize(a.Value)); limit != 0 {
 			return limit
 		}
@@ -278,19 +279,19 @@ func (m *model) lacksForChannel(a core.Arm) int64 {
 }
 
 // lacksToSend checks an element of the given size, and applies the overdraft for jobs (rule Q7).
-func (m *model) lacksToSend(to *modelChan, size int) int64 {
+func (m *Model) lacksToSend(to *Channel, size int) int64 {
 	if m.jobsOfCaller() == 0 {
 		return m.lacks(quota.ChannelBytes, size)
 	}
 	const r = quota.ChannelBytes
 	cluster := cmp.Or(m.quotas[quota.Cluster].Limits[r], never)
 	limit := cmp.Or(m.quotas[m.caller].Limits[r], cluster-cluster/2)
-	u := m.usage()
+	u := m.Usage()
 	fits := func(used, limit, overdraft int64) bool {
-		if len(to.elements) == 0 {
+		if len(to.Elements) == 0 {
 			return used <= limit+overdraft
 		}
-		return used+int64(size) <= limit || used+int64(size)+to.bytes()+128*int64(len(to.elements)) <= limit+overdraft
+		return used+int64(size) <= limit || used+int64(size)+to.bytes()+128*int64(len(to.Elements)) <= limit+overdraft
 	}
 	available := cluster
 	if u[m.caller][r]+int64(size) > cluster/100 {
@@ -308,7 +309,7 @@ func (m *model) lacksToSend(to *modelChan, size int) int64 {
 }
 
 // checkKeyQuotas checks whether a Redis client may have n more keys or places.
-func (m *model) checkKeyQuotas(op *keyop.Op, n int) keyop.Result {
+func (m *Model) checkKeyQuotas(op *keyop.Op, n int) keyop.Result {
 	if u := m.exceeded(quota.Client(op.Client), quota.RedisKeys, n, n); u.Limit != 0 {
 		return keyop.Result{Status: keyop.OverQuota, Limit: u.Encode()}
 	}
@@ -319,11 +320,11 @@ func (m *model) checkKeyQuotas(op *keyop.Op, n int) keyop.Result {
 }
 
 // countImmediate records whether a call that did not have to wait was close to being rejected.
-func (m *model) countImmediate(c *modelCall) {
+func (m *Model) countImmediate(c *Call) {
 	if len(c.overQuota) > 0 {
 		m.reached["a select skipped an arm over its quota"]++
 	}
-	if limit := m.quotas[m.caller].Limits[quota.Waits]; limit != 0 && m.usage()[m.caller][quota.Waits] >= limit {
+	if limit := m.quotas[m.caller].Limits[quota.Waits]; limit != 0 && m.Usage()[m.caller][quota.Waits] >= limit {
 		m.reached["proceeded at the quota for waits"]++
 	}
 }

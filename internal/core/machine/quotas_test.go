@@ -194,7 +194,7 @@ func TestQuotasInRandomHistories(t *testing.T) {
 			_, events := r.apply(increment, commands...)
 			twin.Apply(r.index, increment, commands)
 			if err := r.machine.Check(); err != nil || twin.Hash() != r.machine.Hash() {
-				t.Fatalf("seed %d, entry %d: hashes %x and %x: %v\n%s", seed, r.index, twin.Hash(), r.machine.Hash(), err, dump(commands))
+				t.Fatalf("seed %d, entry %d: hashes %x and %x: %v\n%s", seed, r.index, twin.Hash(), r.machine.Hash(), err, FormatCommands(commands))
 			}
 			for _, e := range events {
 				if u, ok := quota.DecodeUsage(e.Data); ok && e.Code == core.Limit {

@@ -95,7 +95,7 @@ func compareRuns(t *testing.T, log *recordedLog, got, want recordedRun) {
 	t.Errorf("%s, pinned to version %d: got %+v, want %+v", log.Name, want.Version, got.Hashes, want.Hashes)
 	for i, e := range log.Entries {
 		if got.Checksums[i] != want.Checksums[i] {
-			t.Logf("the first difference was detected at entry %d:\n%s", i+1, dump(e.decode(t, want.Version)))
+			t.Logf("the first difference was detected at entry %d:\n%s", i+1, FormatCommands(e.decode(t, want.Version)))
 			return
 		}
 	}

@@ -26,15 +26,15 @@ func TestRevocationsAgainstModel(t *testing.T) {
 
 // drawRevokeHold mostly names a hold, and otherwise a call that waits or is over.
 func (h *history) drawRevokeHold() machine.Command {
-	state := mostly(h, held, parked, closed)
-	calls := slices.DeleteFunc(slices.Clone(h.model.calls), func(c *modelCall) bool { return c.state != state || len(c.arms) == 0 })
+	state := mostly(h, Held, Parked, Closed)
+	calls := slices.DeleteFunc(slices.Clone(h.model.Calls), func(c *Call) bool { return c.State != state || len(c.Arms) == 0 })
 	if len(calls) == 0 {
 		return &machine.RevokeHold{}
 	}
 	c := oneOf(h, calls...)
 	return &machine.RevokeHold{
-		Hold: core.ID{Session: c.s.id, Seq: c.seq},
-		On:   mostly(h, oneOf(h, c.arms...).On, h.drawObject(core.Lock)),
+		Hold: core.ID{Session: c.Session.ID, Seq: c.Seq},
+		On:   mostly(h, oneOf(h, c.Arms...).On, h.drawObject(core.Lock)),
 		Now:  h.intn(3) == 0,
 	}
 }

@@ -41,7 +41,7 @@ func (w *parser) limiterOp(verb string) machine.Op {
 	case "adjust":
 		l.Verb, l.Tokens = machine.LimiterAdjust, w.number(w.next())
 	case "cancel":
-		l.Verb, l.Reservation = machine.LimiterCancel, reservationName(int(w.number(w.next())))
+		l.Verb, l.Reservation = machine.LimiterCancel, ReservationName(int(w.number(w.next())))
 	case "set":
 		l.Verb = machine.LimiterSet
 		if s := w.option("rate", ""); s != "" {
@@ -52,10 +52,6 @@ func (w *parser) limiterOp(verb string) machine.Op {
 		}
 	}
 	return machine.Op{Type: machine.OpLimiter, On: a.On, LimiterOp: l}
-}
-
-func reservationName(ticket int) string {
-	return string(binary.BigEndian.AppendUint64(nil, uint64(ticket)))
 }
 
 func (w *parser) policy() *core.RetryPolicy {

@@ -135,7 +135,7 @@ func (tr *trace) formatListed(l machine.ObjectList) (out []string) {
 		case s.Properties.Limit != 0:
 			line += fmt.Sprintf("; %d of %d permits", s.Properties.Held, s.Properties.Limit)
 		}
-		if isLatch(s.On.Kind) {
+		if s.On.Kind == core.WaitGroup || s.On.Kind == core.Once {
 			line += "; " + latchText(s.On, s.Properties)
 		}
 		if s.On.Kind == core.Map {

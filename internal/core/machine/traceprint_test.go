@@ -10,6 +10,7 @@ import (
 	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/table"
 )
 
 // restoreCopy returns a machine that was restored from a snapshot of m.
@@ -265,7 +266,7 @@ func (tr *trace) formatDescription(d *machine.Description) string {
 	case d.Limit != 0:
 		fmt.Fprintf(&b, "\n%d of %d permits held", d.Held, d.Limit)
 	}
-	if isLatch(d.On.Kind) && d.Stored {
+	if (d.On.Kind == core.WaitGroup || d.On.Kind == core.Once) && d.Stored {
 		b.WriteString("\n" + latchText(d.On, d.Properties))
 	}
 	if d.Stored && d.On.Kind == core.Map {
@@ -335,4 +336,27 @@ func (tr *trace) formatSession(s machine.SessionInfo) string {
 	}
 	return fmt.Sprintf("%s session (%s): ttl %v, %v left, %d holds, %d waits%s", tr.name(s.ID), s.Metadata,
 		time.Duration(s.TTL), time.Duration(s.Remaining), s.Holds, s.Waits, revoked)
+}
+
+// formatEntries formats the entries that a Load or a Range returned.
+func formatEntries(e *machine.Entries) string {
+	if e == nil {
+		return ""
+	}
+	return fmt.Sprintf(" at %d:%s", e.Revision, formatPairs(e.Pairs))
+}
+
+func formatPairs(pairs []table.Pair) string {
+	var b strings.Builder
+	for _, p := range pairs {
+		fmt.Fprintf(&b, " %q=%q@%d", p.Key, p.Value, p.Revision)
+	}
+	return b.String()
+}
+
+func dataText(data string) string {
+	if data == "" {
+		return ""
+	}
+	return fmt.Sprintf(", data %q", data)
 }

@@ -17,7 +17,7 @@ import (
 // isResult reports whether a line of the model is the result of a command and not an event.
 func isResult(s string) bool {
 	word, _, _ := strings.Cut(s, " ")
-	return slices.Contains([]string{"renew", "revoke", "sessions", "opened", "called", "object", "list", "read", "removed"}, word)
+	return slices.Contains([]string{"renew", "revoke", "sessions", "opened", "called", "object", "list", "read", "removed", "restored"}, word)
 }
 
 func formatResult(c machine.Command, r any) (out []string) {
@@ -44,13 +44,15 @@ func formatResult(c machine.Command, r any) (out []string) {
 		out = append(out, fmt.Sprintf("object %+v", rounded(*r.(*machine.Description))))
 	case *machine.List:
 		out = append(out, "list "+formatList(r.(machine.ObjectList)))
+	case *machine.RestoreFinish:
+		out = append(out, fmt.Sprintf("restored %+v", r))
 	case *machine.Read:
-		out = append(out, formatRead(r.(machine.ReadResult)))
+		out = append(out, fmt.Sprintf("read %+v", r))
 	}
 	return out
 }
 
-// roundTokens rounds to the billionths that the model counts. The conversion drops the sign of a zero.
+// roundTokens rounds to billionths. The conversion drops the sign of a zero.
 func roundTokens(tokens float64) float64 { return float64(int64(math.Round(tokens*1e9))) / 1e9 }
 
 func rounded(d machine.Description) machine.Description {
@@ -73,12 +75,22 @@ func formatList(l machine.ObjectList) string {
 	return b.String()
 }
 
-// formatElement formats the element of a grant, if there is one.
-func formatElement(attempts int64, value string) string {
-	if attempts == 0 && value == "" {
+func formatElement(attempts int64, value string, dead *core.DeadLetter) string {
+	return fmt.Sprintf("attempt %d of %q, dead %+v", attempts, value, dead)
+}
+
+func entriesText(e *machine.Entries) string {
+	if e == nil {
 		return ""
 	}
-	return fmt.Sprintf(" attempt %d of %q", attempts, value)
+	return fmt.Sprintf(" entries %+v", *e)
+}
+
+func timeLeftText(in int64) string {
+	if in == 0 {
+		return ""
+	}
+	return fmt.Sprint(" expires in ", in)
 }
 
 func lines(s []string) string {
@@ -89,7 +101,8 @@ func lines(s []string) string {
 	return b.String()
 }
 
-func dump(commands []machine.Command) string {
+// FormatCommands formats commands, one per line.
+func FormatCommands(commands []machine.Command) string {
 	var b bytes.Buffer
 	for _, c := range commands {
 		fmt.Fprintf(&b, "  %T %+v\n", c, c)
@@ -112,18 +125,28 @@ func formatEvent(e machine.Event) string {
 		return fmt.Sprintf("cut %v epoch %d: %d", e.Session, e.Epoch, e.Refusal)
 	case machine.EventEnded:
 		return fmt.Sprintf("ended %v revoked %v", e.Session, e.Refusal == machine.RefusedRevoked)
+	default:
 	}
 	call := fmt.Sprintf("%v/%d %q", e.Session, e.Seq, e.Request)
 	switch {
 	case e.Code == core.Granted:
-		return fmt.Sprintf("granted %s token %d delegated %v arm %d waited %q%s", call, e.Token, e.Delegated, e.Arm, e.WaitedFor,
-			formatElement(e.Value, e.Data)+deadLetterText(e.DeadLetter)+slotsText(e.Slots))
+		return fmt.Sprintf("granted %s token %d delegated %v arm %d waited %q %s slots %v", call, e.Token, e.Delegated, e.Arm, e.WaitedFor,
+			formatElement(e.Value, e.Data, e.DeadLetter), e.Slots)
 	case e.Code == core.Deadlock && len(e.Cycle) > 0:
-		return fmt.Sprintf("deadlock %s of %d", call, cycleLength(e.Cycle))
+		return fmt.Sprintf("deadlock %s of %d", call, CycleLength(e.Cycle))
 	case e.WaitedFor != "":
 		return fmt.Sprintf("code %d of %s says that it waited for %q", e.Code, call, e.WaitedFor)
 	case e.Description != nil:
 		return fmt.Sprintf("outcome %s code %d arm %d: %+v", call, e.Code, e.Arm, rounded(*e.Description))
 	}
-	return fmt.Sprintf("outcome %s code %d value %d arm %d data %q", call, e.Code, e.Value, e.Arm, e.Data) + formatEntries(e.Entries) + expiryText(e.ExpiresIn)
+	return fmt.Sprintf("outcome %s code %d value %d arm %d data %q", call, e.Code, e.Value, e.Arm, e.Data) + entriesText(e.Entries) + timeLeftText(e.ExpiresIn)
+}
+
+// CycleLength returns the number of waits in a cycle, including those that are left out.
+func CycleLength(cycle []machine.CycleWait) int {
+	n := len(cycle)
+	for _, c := range cycle {
+		n += c.Skipped
+	}
+	return n
 }
