@@ -10,6 +10,7 @@ import (
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/testenv/model"
 )
 
 // withLineage returns a wait that names the holds of some calls of a session.
@@ -52,8 +53,8 @@ func TestLongCycle(t *testing.T) {
 		}
 	}
 	cycle := events[0].Cycle
-	if events[0].Code != core.Deadlock || len(cycle) != 32 || CycleLength(cycle) != n || cycle[30].Skipped != n-32 {
-		t.Fatalf("code %d, a cycle of %d waits, %d of them described", events[0].Code, CycleLength(cycle), len(cycle))
+	if events[0].Code != core.Deadlock || len(cycle) != 32 || model.CycleLength(cycle) != n || cycle[30].Skipped != n-32 {
+		t.Fatalf("code %d, a cycle of %d waits, %d of them described", events[0].Code, model.CycleLength(cycle), len(cycle))
 	}
 	if cycle[0].ID.Seq != 2*n || cycle[1].ID.Seq != n+1 || cycle[31].ID.Seq != 2*n-1 {
 		t.Errorf("the cycle goes from %v to %v, and ends with %v", cycle[0].ID, cycle[1].ID, cycle[31].ID)

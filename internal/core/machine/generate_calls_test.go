@@ -7,6 +7,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/testenv/model"
 )
 
 // A fakeCaller has a session without a stream. It remembers its calls, so that it can repeat them.
@@ -153,7 +154,7 @@ func (h *history) drawLineage(s core.SessionID) *waitqueue.Lineage {
 		l.Site = fmt.Sprint("a.go:", h.intn(99))
 	}
 	for _, c := range h.model.Calls {
-		if c.State == Held && (c.Session.ID == s && h.intn(8) > 0 || h.intn(20) == 0) {
+		if c.State == model.Held && (c.Session.ID == s && h.intn(8) > 0 || h.intn(20) == 0) {
 			l.Holds = append(l.Holds, waitqueue.NamedHold{ID: c.ID(), Site: fmt.Sprint("b.go:", h.intn(99))})
 		}
 	}

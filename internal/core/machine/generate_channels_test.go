@@ -9,6 +9,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv/model"
 )
 
 // drawsChannel reports whether the next arm or op is about a channel.
@@ -71,8 +72,8 @@ func (h *history) drawChannelOp(s core.SessionID, seq, target core.Seq) machine.
 	switch n := h.intn(20); {
 	case n < 12:
 		op = machine.Op{Seq: seq, Type: machine.OpAck, Target: target}
-		delivered := func(c *Call) bool {
-			return c.Session.ID == s && c.State == Held && c.Arms[0].On.Kind == core.Channel
+		delivered := func(c *model.Call) bool {
+			return c.Session.ID == s && c.State == model.Held && c.Arms[0].On.Kind == core.Channel
 		}
 		if i := slices.IndexFunc(h.model.Calls, delivered); i >= 0 && h.intn(8) > 0 {
 			if op.Target = h.model.Calls[i].Seq; h.intn(3) == 0 {

@@ -8,6 +8,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv/model"
 )
 
 // These are the random ops of histories with a focus.
@@ -59,7 +60,7 @@ func (h *history) drawFocusedOp(s core.SessionID) machine.Op {
 	}
 	switch {
 	case h.intn(7) == 0:
-		return machine.Op{Type: machine.OpEnd, Target: h.drawOwnCall(s, oneOf(h, Parked, Held), 0).Seq, Unused: h.intn(4) == 0}
+		return machine.Op{Type: machine.OpEnd, Target: h.drawOwnCall(s, oneOf(h, model.Parked, model.Held), 0).Seq, Unused: h.intn(4) == 0}
 	case f == onQuotas:
 		return h.drawGrowth()
 	case f == onKeys:
@@ -76,13 +77,13 @@ func (h *history) drawFocusedOp(s core.SessionID) machine.Op {
 
 // drawOwnCall returns a call of a session in a state, mostly for the given kind; 0 stands for any. If
 // there is none, the result has the seq 0.
-func (h *history) drawOwnCall(s core.SessionID, state CallState, kind core.Kind) *Call {
+func (h *history) drawOwnCall(s core.SessionID, state model.CallState, kind core.Kind) *model.Call {
 	kind = mostly(h, kind, 0)
-	calls := slices.DeleteFunc(slices.Clone(h.model.Calls), func(c *Call) bool {
+	calls := slices.DeleteFunc(slices.Clone(h.model.Calls), func(c *model.Call) bool {
 		return c.Session.ID != s || c.State != state || kind != 0 && c.Arms[0].On.Kind != kind
 	})
 	if len(calls) == 0 {
-		return &Call{}
+		return &model.Call{}
 	}
 	return oneOf(h, calls...)
 }
@@ -144,9 +145,9 @@ func (h *history) drawLimiterOp(s core.SessionID) machine.Op {
 	case n < 17:
 		o.Verb, o.Tokens = mostly(h, machine.LimiterReserve, 0, 5), a.N
 	case n < 20:
-		o.Verb, o.Reservation = machine.LimiterCancel, mostly(h, ReservationName(h.model.Ticket), "short")
+		o.Verb, o.Reservation = machine.LimiterCancel, mostly(h, model.ReservationName(h.model.Ticket), "short")
 		if l := h.model.Limiters[a.On]; l != nil && len(l.Reservations) > 0 {
-			o.Reservation = ReservationName(oneOf(h, l.Reservations...).Ticket)
+			o.Reservation = model.ReservationName(oneOf(h, l.Reservations...).Ticket)
 		}
 	case n < 23:
 		o.Verb, o.Tokens = machine.LimiterAdjust, int64(h.intn(10)-6)
@@ -158,7 +159,7 @@ func (h *history) drawLimiterOp(s core.SessionID) machine.Op {
 
 func (h *history) drawSemaphoreOp(s core.SessionID) machine.Op {
 	on := core.Object{Kind: core.Semaphore, Name: mostly(h, "a", "b")}
-	c := h.drawOwnCall(s, Held, core.Semaphore)
+	c := h.drawOwnCall(s, model.Held, core.Semaphore)
 	switch n := h.intn(20); {
 	case n == 0:
 		return machine.Op{Type: machine.OpResize, On: on, N: int64(2 + h.intn(5))}
@@ -207,7 +208,7 @@ func (h *history) drawRetryOp(s core.SessionID) machine.Op {
 	if capacity == 0 {
 		capacity = mostly[int64](h, 4, 0)
 	}
-	switch n, c := h.intn(30), h.drawOwnCall(s, Held, core.Channel); {
+	switch n, c := h.intn(30), h.drawOwnCall(s, model.Held, core.Channel); {
 	case c.Seq != 0 && h.intn(2) == 0:
 		reason := mostly(h, fmt.Sprint("reason ", n), "", "send: the cluster is low on memory", strings.Repeat("r", 1025))
 		return mostly(h, machine.Op{Type: machine.OpNack, Target: c.Seq, Value: reason, Permanent: n < 5}, ackOp(c.Seq))
@@ -239,7 +240,7 @@ func (h *history) drawRetryOp(s core.SessionID) machine.Op {
 
 func (h *history) drawTimedOp(s core.SessionID) machine.Op {
 	duration := int64(1+h.intn(15)) * 100 * ms
-	switch n, c := h.intn(10), h.drawOwnCall(s, Held, core.Once); {
+	switch n, c := h.intn(10), h.drawOwnCall(s, model.Held, core.Once); {
 	case c.Seq != 0 && n < 6:
 		return machine.Op{Type: machine.OpComplete, Target: c.Seq, N: 1, Value: "result", Keep: mostly(h, duration, 0, -1, 11*year)}
 	case n < 3:

@@ -8,6 +8,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/testenv/model"
 	"coordd.dev/table"
 )
 
@@ -68,8 +69,8 @@ func (h *history) drawLatchOp(s core.SessionID, seq, target core.Seq) machine.Op
 		if h.intn(25) == 0 {
 			op.Value = strings.Repeat("r", 65537)
 		}
-		runs := func(c *Call) bool {
-			return c.Session.ID == s && c.State == Held && c.Arms[0].On.Kind == core.Once
+		runs := func(c *model.Call) bool {
+			return c.Session.ID == s && c.State == model.Held && c.Arms[0].On.Kind == core.Once
 		}
 		if i := slices.IndexFunc(h.model.Calls, runs); i >= 0 && h.intn(6) > 0 {
 			op.Target = h.model.Calls[i].Seq
@@ -145,7 +146,7 @@ func (h *history) drawCondOrMapOp(s core.SessionID, seq, target core.Seq) machin
 func (h *history) drawCondWait(s core.SessionID, seq, target core.Seq) machine.Op {
 	lock := h.drawObject(core.Lock).Name
 	for _, c := range h.model.Calls {
-		if c.Session.ID == s && c.State == Held && len(c.Arms) == 1 && c.Arms[0].On.Kind == core.Lock && h.intn(8) > 0 {
+		if c.Session.ID == s && c.State == model.Held && len(c.Arms) == 1 && c.Arms[0].On.Kind == core.Lock && h.intn(8) > 0 {
 			target, lock = c.Seq, c.Arms[0].On.Name
 		}
 	}

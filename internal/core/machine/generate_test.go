@@ -8,6 +8,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/testenv/model"
 )
 
 // The clients of a history draw random commands. Most are plausible, and some must be refused.
@@ -295,9 +296,9 @@ func (h *history) drawLeaderOp(s core.SessionID, seq, target core.Seq) machine.O
 		op.Type, op.Value, op.NewLeader = machine.OpTransfer, "", h.anySession()
 	}
 	isElection := func(a core.Arm) bool { return a.On.Kind == core.Election }
-	var led []*Call
+	var led []*model.Call
 	for _, c := range h.model.Calls {
-		if c.Session.ID == s && c.State == Held && slices.ContainsFunc(c.Arms, isElection) {
+		if c.Session.ID == s && c.State == model.Held && slices.ContainsFunc(c.Arms, isElection) {
 			led = append(led, c)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv/model"
 )
 
 const ms = int64(1e6)
@@ -19,7 +20,7 @@ type history struct {
 	intn           func(n int) int
 	machine        *machine.Machine
 	decoder        machine.CommandDecoder // reuses memory, which nothing in the machine may refer to
-	model          *Model
+	model          *model.Model
 	undecided      bool // the model can no longer follow the machine
 	index          uint64
 	clients        []*fakeClient
@@ -51,7 +52,7 @@ type fakeClient struct {
 
 func newHistory(tb testing.TB, intn func(int) int, seen map[string]int) *history {
 	return &history{
-		tb: tb, intn: intn, machine: machine.New(), model: New(seen), reached: seen, onlyOldKinds: intn(2) == 0,
+		tb: tb, intn: intn, machine: machine.New(), model: model.New(seen), reached: seen, onlyOldKinds: intn(2) == 0,
 	}
 }
 
@@ -143,7 +144,7 @@ func (h *history) apply(increment int64, commands ...machine.Command) {
 	if h.machine.Clock() != before+core.Clock(increment) {
 		h.tb.Fatalf("entry %d: the clock was %d, is %d after %d", h.index, before, h.machine.Clock(), increment)
 	}
-	h.compare(&Entry{Index: h.index, Increment: increment, Commands: commands, Results: results, Events: events})
+	h.compare(&model.Entry{Index: h.index, Increment: increment, Commands: commands, Results: results, Events: events})
 	if err := h.machine.Check(); err != nil {
 		h.tb.Fatalf("entry %d: %v", h.index, err)
 	}
@@ -155,10 +156,10 @@ func (h *history) apply(increment int64, commands ...machine.Command) {
 }
 
 // compare applies an entry to the model, and compares the model with the machine.
-func (h *history) compare(e *Entry) {
+func (h *history) compare(e *model.Entry) {
 	h.tb.Helper()
 	err := h.model.Check(h.machine, e)
-	if errors.Is(err, ErrUndecided) {
+	if errors.Is(err, model.ErrUndecided) {
 		h.undecided = true
 		return
 	}
@@ -209,7 +210,7 @@ func (h *history) updateClients(results []any, events []machine.Event) {
 		if c.DelayedUntil != 0 && c.Session.HasEnded {
 			h.reached["lock-delay"]++
 		}
-		if c.State == Parked && len(c.Arms) > 1 && c.Commit == core.CommitAll {
+		if c.State == model.Parked && len(c.Arms) > 1 && c.Commit == core.CommitAll {
 			h.reached["parked LockAll"]++
 		}
 	}

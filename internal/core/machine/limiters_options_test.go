@@ -14,6 +14,7 @@ import (
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/wire"
 	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/model"
 )
 
 // These are the tests of encodings, snapshots, restores and limits for what version 6 adds.
@@ -58,7 +59,7 @@ func version6Ops() []machine.Op {
 		{Type: machine.OpComplete, Target: 4, N: 1, Value: "result", Keep: minute},
 		{Type: machine.OpEnd, Target: 5, Unused: true},
 		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterReserve, Rate: core.NewRate(0.3), Burst: 3, Tokens: 2}},
-		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterCancel, Reservation: ReservationName(7)}},
+		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterCancel, Reservation: model.ReservationName(7)}},
 		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterAdjust, Burst: core.AnyCapacity, Tokens: -1}},
 		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterSet, NewRate: new(core.NewRate(1.5)), NewBurst: new(int64(0))}},
 		{Type: machine.OpDescribe, On: l},

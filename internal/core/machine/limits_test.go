@@ -90,7 +90,10 @@ func releaseOp(to core.Seq, n int64) machine.Op {
 
 func endOp(to core.Seq) machine.Op { return machine.Op{Type: machine.OpEnd, Target: to} }
 
-const minute = 60_000 * ms
+const (
+	minute = 60_000 * ms
+	year   = 366 * 24 * 60 * minute
+)
 
 // When there are MaxSessions sessions, no other can open, but one can be replaced.
 func TestMaxSessions(t *testing.T) {

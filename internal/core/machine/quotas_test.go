@@ -12,6 +12,7 @@ import (
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/model"
 	"coordd.dev/table"
 )
 
@@ -194,7 +195,7 @@ func TestQuotasInRandomHistories(t *testing.T) {
 			_, events := r.apply(increment, commands...)
 			twin.Apply(r.index, increment, commands)
 			if err := r.machine.Check(); err != nil || twin.Hash() != r.machine.Hash() {
-				t.Fatalf("seed %d, entry %d: hashes %x and %x: %v\n%s", seed, r.index, twin.Hash(), r.machine.Hash(), err, FormatCommands(commands))
+				t.Fatalf("seed %d, entry %d: hashes %x and %x: %v\n%s", seed, r.index, twin.Hash(), r.machine.Hash(), err, model.FormatCommands(commands))
 			}
 			for _, e := range events {
 				if u, ok := quota.DecodeUsage(e.Data); ok && e.Code == core.Limit {

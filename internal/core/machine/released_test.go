@@ -11,6 +11,7 @@ import (
 
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv/model"
 )
 
 // addedFields lists, for each release, the result fields that were added later and are set even at
@@ -95,7 +96,7 @@ func compareRuns(t *testing.T, log *recordedLog, got, want recordedRun) {
 	t.Errorf("%s, pinned to version %d: got %+v, want %+v", log.Name, want.Version, got.Hashes, want.Hashes)
 	for i, e := range log.Entries {
 		if got.Checksums[i] != want.Checksums[i] {
-			t.Logf("the first difference was detected at entry %d:\n%s", i+1, FormatCommands(e.decode(t, want.Version)))
+			t.Logf("the first difference was detected at entry %d:\n%s", i+1, model.FormatCommands(e.decode(t, want.Version)))
 			return
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv/model"
 )
 
 // These are the random commands, the encodings and the snapshot for what version 8 adds.
@@ -26,8 +27,8 @@ func TestRevocationsAgainstModel(t *testing.T) {
 
 // drawRevokeHold mostly names a hold, and otherwise a call that waits or is over.
 func (h *history) drawRevokeHold() machine.Command {
-	state := mostly(h, Held, Parked, Closed)
-	calls := slices.DeleteFunc(slices.Clone(h.model.Calls), func(c *Call) bool { return c.State != state || len(c.Arms) == 0 })
+	state := mostly(h, model.Held, model.Parked, model.Closed)
+	calls := slices.DeleteFunc(slices.Clone(h.model.Calls), func(c *model.Call) bool { return c.State != state || len(c.Arms) == 0 })
 	if len(calls) == 0 {
 		return &machine.RevokeHold{}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv/model"
 )
 
 // These functions parse and print what traces say about limiters, slots, retries and restores.
@@ -41,7 +42,7 @@ func (w *parser) limiterOp(verb string) machine.Op {
 	case "adjust":
 		l.Verb, l.Tokens = machine.LimiterAdjust, w.number(w.next())
 	case "cancel":
-		l.Verb, l.Reservation = machine.LimiterCancel, ReservationName(int(w.number(w.next())))
+		l.Verb, l.Reservation = machine.LimiterCancel, model.ReservationName(int(w.number(w.next())))
 	case "set":
 		l.Verb = machine.LimiterSet
 		if s := w.option("rate", ""); s != "" {

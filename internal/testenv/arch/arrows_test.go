@@ -47,9 +47,10 @@ var parts = []part{
 	{"clientmodule", "cmd/internal/clientmodule", "internal/platform/buildinfo internal/display/shell"},
 	{"coordtest", "coordtest/...", "coordtest internal/frontend/redis server client engines raftstore shared base"},
 
+	{"model", "internal/testenv/model", "core base primitives"},
 	{"testenv", "internal/testenv/... cmd/internal/cmdline/manpage/manpagetest", "testenv coordtest"},
 	{"cli/clitest", "internal/cli/clitest", "testenv shared"},
-	{"simulation", "test/sim/...", "simulation core clientsession primitives base"},
+	{"simulation", "test/sim/...", "simulation model core clientsession primitives base"},
 	{"workloads", "test/jepsen-lite/load test/jepsen-lite/history", "workloads client"},
 	{"overlays", "test/overlay test/cluster-sim/seeded test/cluster-sim/etcdhook test/cluster-sim/etcdhook/patch test/cluster-sim/trial", "overlays"},
 	{"world", "test/cluster-sim/world test/cluster-sim/contract test/cluster-sim/oracle test/cluster-sim/shop", "world workloads overlays node frontend server client engines raftstore shared core base"},
@@ -145,7 +146,8 @@ func TestArrowsRefuse(t *testing.T) {
 		{"internal/cli/run", "internal/cli/data", false},
 		{"cmd/coordd", "raftstore/hraft", false},
 		{"cmd/coordctl", "internal/server", false},
-		{"test/sim/model", "test/sim", true},
+		{"test/sim", "internal/testenv/model", true},
+		{"internal/server", "internal/testenv/model", false},
 		{"util", "lock", false},
 	} {
 		faults := forbiddenImports(listed{ImportPath: module + c.from, Imports: []string{"fmt", module + c.to}})

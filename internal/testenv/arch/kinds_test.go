@@ -15,7 +15,7 @@ var knowKinds = []string{
 	"lock", "election", "channel", "latch", "limiter", "table",
 	"internal/core/machine", "internal/core/query", "internal/core/quota", "internal/server", // implement them
 	"client", "cmd/coordctl", "internal/cli", "internal/display", "coordtest", // present them
-	"test", "examples",
+	"internal/testenv/model", "test", "examples",
 }
 
 func TestFewPackagesKnowKinds(t *testing.T) {

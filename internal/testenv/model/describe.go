@@ -1,4 +1,4 @@
-package machine_test
+package model
 
 import (
 	"cmp"

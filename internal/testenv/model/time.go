@@ -1,4 +1,4 @@
-package machine_test
+package model
 
 import (
 	"cmp"
@@ -12,8 +12,10 @@ import (
 
 // Times are in nanoseconds.
 const (
-	year  = 366 * 24 * 60 * minute
-	never = int64(1) << 61
+	ms     = int64(1e6)
+	minute = 60_000 * ms
+	year   = 366 * 24 * 60 * minute
+	never  = int64(1) << 61
 )
 
 func (m *Model) renew(id core.SessionID, before int64) {
