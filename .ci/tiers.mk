@@ -18,7 +18,7 @@ CONCURRENT := ./client ./internal/rpc/pool ./internal/rpc/multistream ./internal
 
 # The race detector has nothing to find in packages without goroutines, or in tests that mainly read source or run
 # other programs. cluster-sim would trigger the harmless race that raftstore/hraft/doc.go describes.
-PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./test/sim ./test/jepsen-lite/report \
+PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./internal/testenv/model ./test/sim ./test/jepsen-lite/report \
 	$(addprefix ./internal/,cli/schedule platform/durable frontend/redis/script rpc/rpcerror server/apierror server/protocol server/redact)
 HARNESSES := ./internal/testenv/arch ./internal/platform/buildinfo ./cmd/internal/clientmodule $(addprefix ./test/,cluster-sim/... compat crash differential docs drill e2e monitoring overlay planted quickstart stress)
 OTHER      = $(call except,$(CONCURRENT) $(PURE) $(HARNESSES))

@@ -35,7 +35,7 @@ func slotAndTurnBugs() []bug {
 		{"slot-gap-skipped", "a grant skips single free slots, and so gets some above the limit", catcher, []edit{{
 			"lock/slots.go", "gap > 0", "gap > 1",
 		}}},
-		{"slot-not-upgraded", "holds from before the upgrade get no slots", catcher, []edit{{
+		{"slot-not-upgraded", "holds from before the upgrade get no slots", "internal/core/machine TestReleasedBehavior", []edit{{
 			"internal/core/machine/version.go", "\t\tm.assignAllSlots()\n", "",
 		}}},
 		{"turn-not-counted", "a new group begins in the first round, and overtakes groups that have waited longer", catcher, []edit{{

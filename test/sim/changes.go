@@ -197,12 +197,12 @@ func tokenOf(s *machine.Summary) core.Token {
 }
 
 // caughtUp reports whether the watcher has seen all changes.
-func (x *watcher) caughtUp() bool { return x.revision == x.w.model.revision }
+func (x *watcher) caughtUp() bool { return x.revision == x.w.model.Revision }
 
 // check checks that the watcher has seen each term once. Some may be missing if it had to skip changes.
 func (x *watcher) check() {
 	x.checkMaps()
-	all := x.w.model.terms
+	all := x.w.history.terms
 	if len(x.leaders) > 0 {
 		x.w.failf("watch: all sessions have ended, but the watcher still knows the leaders %v", x.leaders)
 	}
@@ -287,27 +287,26 @@ func (x *watcher) readMaps(n *node, done func()) (maps int) {
 // checkMaps checks that the watcher's copy of each map is up to date.
 func (x *watcher) checkMaps() {
 	for on, m := range x.maps {
-		if there := x.w.model.state(on).pairs; !maps.Equal(m.pairs, there) {
+		if there := x.w.entries(on); !maps.Equal(m.pairs, there) {
 			x.w.failf("watch: the watcher knows the entries %v of %s, want %v", m.pairs, on.Name, there)
 		}
 	}
 }
 
-// A ledger computes all holds and the entries of all maps from the changes alone. It compares them with
-// the state that the model computes from the events.
-type ledger struct {
-	revision uint64
-	holds    map[heldObject]*machine.Change // the grant of each hold, with its later changes
-	terms    []term
-	pairs    map[entryKey]string
-	expected []expectedChange // the changes of stored data that this step must still have
+// entries returns the entries of a map in the model.
+func (w *world) entries(on core.Object) map[string]string {
+	entries := map[string]string{}
+	for _, p := range w.model.FindMap(on).Sorted() {
+		entries[p.Key] = p.Value
+	}
+	return entries
 }
 
-// An expectedChange is a change of stored data that must follow from an event.
-type expectedChange struct {
-	changeType machine.ChangeType
-	on         core.Object
-	key, value string
+// A ledger computes all holds from the changes alone, as a watcher of everything would.
+type ledger struct {
+	revision uint64
+	holds    map[heldObject]machine.Change // the grant of each hold, with its later changes
+	terms    []term
 }
 
 // A heldObject names an object within a hold, which may have several.
@@ -316,98 +315,48 @@ type heldObject struct {
 	on core.Object
 }
 
-// expect records the next change of stored data that this step must have.
-func (l *ledger) expect(what machine.ChangeType, on core.Object, key, text string) {
-	l.expected = append(l.expected, expectedChange{what, on, key, text})
-}
-
-// apply applies the changes of a step.
+// apply applies the changes of an entry.
 func (l *ledger) apply(w *world, changes []machine.Change) {
-	for i := range changes {
-		c := &changes[i]
+	for _, c := range changes {
 		if l.revision++; c.Revision != l.revision {
-			w.failf("changes: the revision goes from %d to %d", l.revision-1, c.Revision)
-		}
-		if isOfStored(c.Type) {
-			l.applyStored(w, c)
-			continue
+			w.failf("ledger: the revision goes from %d to %d", l.revision-1, c.Revision)
 		}
 		at := heldObject{c.ID, c.On}
-		h := l.holds[at]
-		if (h == nil) != (c.Type == machine.ChangeGranted) {
-			w.failf("changes: %+v does not follow from the earlier changes of this hold: %+v", c, h)
-			return
-		}
+		h, held := l.holds[at]
 		switch c.Type {
 		case machine.ChangeGranted:
-			l.holds[at] = c
-			if c.On.Kind == core.Election {
+			if h = c; c.On.Kind == core.Election {
 				l.terms = append(l.terms, term{c.On, c.Token})
-				w.coverage.hit(reachedTerm)
 			}
 		case machine.ChangeEnded:
-			if h.N -= c.N; h.N <= 0 {
-				delete(l.holds, at)
-			}
-			if c.Ending == machine.EndTransferred {
-				w.coverage.hit(reachedTransferred)
-			}
+			h.N -= c.N
 		case machine.ChangeProclaimed:
 			h.Value = c.Value
-			w.coverage.hit(reachedProclaimed)
 		case machine.ChangeDelayed:
 		default:
-			w.failf("changes: %+v has an unknown type", c)
+			continue // it concerns no hold
+		}
+		if held == (c.Type == machine.ChangeGranted) {
+			w.failf("ledger: %+v does not follow from the earlier changes of this hold: %+v", c, l.holds[at])
+		}
+		if l.holds[at] = h; h.N <= 0 {
+			delete(l.holds, at)
 		}
 	}
-	if len(l.expected) > 0 {
-		w.failf("changes: the step lacks %+v", l.expected[0])
-	}
 }
 
-func isOfStored(t machine.ChangeType) bool {
-	switch t {
-	case machine.ChangeResized, machine.ChangeStored, machine.ChangeDeleted, machine.ChangeClosed,
-		machine.ChangeCutShort, machine.ChangeRemoved:
-		return true
-	default:
-		return false
-	}
-}
-
-// applyStored applies a change of stored data. It must be the next expected one.
-func (l *ledger) applyStored(w *world, c *machine.Change) {
-	got := expectedChange{c.Type, c.On, c.Key, c.Value}
-	if len(l.expected) == 0 || l.expected[0] != got {
-		w.failf("changes: got %+v, want the first of %+v", got, l.expected)
-		return
-	}
-	l.expected = l.expected[1:]
-	at := entryKey{c.On, c.Key}
-	switch old, had := l.pairs[at]; {
-	case c.Type == machine.ChangeStored:
-		l.pairs[at] = c.Value
-	case c.Type == machine.ChangeDeleted:
-		if !had || old != c.Value {
-			w.failf("changes: %q is deleted from %s, whose value was %q", c.Value, c.On.Name, old)
-		}
-		delete(l.pairs, at)
-	}
-}
-
-// compareHolds checks that the changes lead to the same holds as the events.
-func (l *ledger) compareHolds(w *world, holds map[core.ID]*holdState) {
+// compareHolds checks that the changes lead to the holds of the model.
+func (l *ledger) compareHolds(w *world) {
 	arms := 0
-	for _, t := range holds {
-		for _, a := range t.arms {
-			h := l.holds[heldObject{t.id, a.On}]
-			if h == nil || h.N != a.N || h.Token != t.token || h.Value != a.Value {
-				w.failf("changes: the hold of call %v is %+v by the changes, and %+v by the events", t.id, h, a)
+	for _, c := range w.holds() {
+		for _, a := range c.Arms {
+			if h := l.holds[heldObject{c.ID(), a.On}]; h.N != a.N || h.Token != c.Token || h.Value != a.Value {
+				w.failf("ledger: the hold of call %v is %+v by the changes, and %+v in the model", c.ID(), h, a)
 			}
 			arms++
 		}
 	}
 	if arms != len(l.holds) {
-		w.failf("changes: there are %d held objects by the changes, and %d by the events", len(l.holds), arms)
+		w.failf("ledger: there are %d held objects by the changes, and %d in the model", len(l.holds), arms)
 	}
 }

@@ -9,13 +9,17 @@ import (
 )
 
 // A coverage counts how often the simulation has reached each situation.
-type coverage [numSituations]int
+type coverage struct {
+	situations [numSituations]int
+	states     map[string]int // as the model names them
+}
+
+func newCoverage() *coverage { return &coverage{states: map[string]int{}} }
 
 type situation int
 
 const (
 	reachedCut situation = iota
-	reachedLateFrame
 	reachedHalfOpen
 	reachedElected
 	reachedDeposed
@@ -39,14 +43,9 @@ const (
 	reachedRecalled
 	reachedHoldRecalled
 	reachedHoldTaken
-	reachedCrossedTaking
 	reachedLateOpen
 	reachedReplacedNamed
-	reachedGrantedAgain
-	reachedAllGranted
-	reachedEndTogether
 	reachedEndRacesGrant
-	reachedLockDelay
 	reachedLostExpired
 	reachedLostPaused
 	reachedLostRevoked
@@ -56,17 +55,8 @@ const (
 	reachedTimedOut
 	reachedNoLongerFits
 	reachedWorkGoesOn
-	reachedTerm
-	reachedProclaimed
-	reachedTransferred
-	reachedTransferRefused
-	reachedPriority
 	reachedCallAgain
 	reachedCallLost
-	reachedJoined
-	reachedAnsweredAgain
-	reachedEndFirst
-	reachedTooLate
 	reachedForgotten
 	reachedForgottenRefused
 	reachedCallerLost
@@ -74,42 +64,8 @@ const (
 	reachedCallerCrash
 	reachedWatchMoved
 	reachedWatchSkipped
-	reachedMet
-	reachedMetSelect
-	reachedSentAhead
-	reachedRedelivered
-	reachedAcked
-	reachedDeliveryOfDead
-	reachedClosedOnSenders
-	reachedClosedOnReceivers
-	reachedDrained
-	reachedSettledForOther
-	reachedBelowZero
-	reachedGroupCut
-	reachedCutShort
-	reachedOpened
-	reachedRunnerDeposed
-	reachedCompletedForWaiters
-	reachedResultRead
-	reachedSignalled
-	reachedBroadcast
-	reachedSignalOfNobody
-	reachedSignalPassed
-	reachedSwapped
-	reachedNotSwapped
-	reachedRemoved
-	reachedRemoveRefused
-	reachedLineage
-	reachedDeadlock
-	reachedCycle
-	reachedDeadlockLater
 	reachedMapWatched
-	reachedFull
 	reachedRestored
-	reachedRestoredUsed
-	reachedOrdered
-	reachedBatchCut
-	reachedBatchReceived
 	reachedDelegated
 	reachedTakenUp
 	reachedTakenUpTooLate
@@ -117,220 +73,112 @@ const (
 	reachedWithdrawnIdle
 	reachedIdleReleased
 	reachedIdleLost
-	reachedUpgraded
-	reachedTooNew
-	reachedRefilled
-	reachedFailedFast
-	reachedBurstLowered
-	reachedDebt
-	reachedReservedBehind
-	reachedReservationDue
-	reachedReservationCancelled
-	reachedRateChanged
-	reachedNumbered
-	reachedScatteredSlots
-	reachedSlotReleased
-	reachedTurn
-	reachedMovedUp
-	reachedMinHold
-	reachedMinHoldOfDead
-	reachedUnusedMinHold
-	reachedOnceExpired
-	reachedDelayOver
-	reachedDelayedInClosed
-	reachedBackoffGrown
-	reachedUnusedElement
-	reachedRejected
-	reachedDeadByCrash
-	reachedDeadLetter
-	reachedMovedLater
-	reachedRedriven
-	reachedRedrivenAside
-	reachedFailedSkipped
-	reachedOverLimit
-	reachedUnresponsive
-	reachedJobRemoved
-	reachedRemovedDropped
-	reachedRestoredTimer
-	reachedRestoredLimiter
-	reachedKeyTooNew
 	reachedRefusedByLeader
-	reachedSeveralKeys
-	reachedRivalRefused
-	reachedTakeBehindWaiter
 	reachedOwnKeyFound
-	reachedKeyShortened
-	reachedKeyExpired
-	reachedKeyRevoked
-	reachedUndone
-	reachedUndoTooLate
-	reachedPlaceCollected
-	reachedTurnMissed
-	reachedPlaceEnded
-	reachedEndPlacesLate
-	reachedKeyRestored
 	numSituations
 )
 
 var situationNames = [numSituations]string{ //nolint:gochecknoglobals // a table that never changes
-	reachedCut:                  "stream cut",
-	reachedLateFrame:            "frame from an earlier stream refused",
-	reachedHalfOpen:             "half-open stream",
-	reachedElected:              "node elected",
-	reachedDeposed:              "replaced leader continued for a while",
-	reachedOutage:               "no leader for a while",
-	reachedPausedOut:            "paused leader replaced",
-	reachedUnknown:              "result of a proposal unknown",
-	reachedLateCommit:           "entry committed by the next leader",
-	reachedTruncated:            "entry lost with its leader",
-	reachedDouble:               "command twice in an entry",
-	reachedAgain:                "command repeated in a later entry",
-	reachedDropped:              "frame dropped",
-	reachedGap:                  "frame refused after a dropped one",
-	reachedRestart:              "node restarted from a snapshot",
-	reachedReplayed:             "node restarted from an old snapshot",
-	reachedCrash:                "client died",
-	reachedJump:                 "clock jumped",
-	reachedRenewalLost:          "renewal lost",
-	reachedRenewalRevoked:       "renewal refused: revoked",
-	reachedRevoked:              "session revoked",
-	reachedRevokedNow:           "session revoked at once",
-	reachedHoldRecalled:         "one hold revoked",
-	reachedHoldTaken:            "one hold revoked at once",
-	reachedCrossedTaking:        "op about a hold that was just taken away",
-	reachedRecalled:             "hold recalled",
-	reachedLateOpen:             "session opened after its own deadline",
-	reachedReplacedNamed:        "results of a replaced session",
-	reachedGrantedAgain:         "hold granted again",
-	reachedAllGranted:           "LockAll granted",
-	reachedEndTogether:          "several sessions ended in one entry",
-	reachedEndRacesGrant:        "call ended while its grant was under way",
-	reachedLockDelay:            "lock-delay",
-	reachedLostExpired:          "lost: expired",
-	reachedLostPaused:           "lost: paused",
-	reachedLostRevoked:          "lost: revoked",
-	reachedLostEnded:            "lost: ended by the cluster",
-	reachedReleaseLost:          "change of a hold that was lost",
-	reachedBusy:                 "Try refused: busy",
-	reachedTimedOut:             "wait timed out",
-	reachedNoLongerFits:         "call refused as invalid, as after a lower limit",
-	reachedWorkGoesOn:           "work continued after a loss",
-	reachedTerm:                 "leader elected in an election",
-	reachedProclaimed:           "value proclaimed",
-	reachedTransferred:          "leadership transferred",
-	reachedTransferRefused:      "transfer refused",
-	reachedPriority:             "granted before an earlier waiter, by priority",
-	reachedCallAgain:            "unary call repeated",
-	reachedCallLost:             "unary message lost",
-	reachedJoined:               "retry of a waiting unary call",
-	reachedAnsweredAgain:        "retry of a unary call answered",
-	reachedEndFirst:             "End overtook its unary call",
-	reachedTooLate:              "unary call refused after its End",
-	reachedForgotten:            "forgotten request id used for a new call",
-	reachedForgottenRefused:     "forgotten request id refused",
-	reachedCallerLost:           "unary session lost with open calls",
-	reachedCallerRevoked:        "unary session revoked",
-	reachedCallerCrash:          "caller died",
-	reachedWatchMoved:           "watch resumed at another node",
-	reachedWatchSkipped:         "watch skipped changes",
-	reachedMet:                  "rendezvous",
-	reachedMetSelect:            "rendezvous with a waiting Select",
-	reachedSentAhead:            "element sent ahead, by priority",
-	reachedRedelivered:          "element delivered again",
-	reachedAcked:                "element acknowledged",
-	reachedDeliveryOfDead:       "element returned by the end of a session",
-	reachedClosedOnSenders:      "channel closed while senders wait",
-	reachedClosedOnReceivers:    "channel closed while receivers wait",
-	reachedDrained:              "receive from a closed, empty channel",
-	reachedSettledForOther:      "Done for the Add of another session",
-	reachedBelowZero:            "Done below zero refused",
-	reachedGroupCut:             "wait group cut short by the end of a session",
-	reachedCutShort:             "Wait ended, group cut short",
-	reachedOpened:               "Wait ended at zero",
-	reachedRunnerDeposed:        "runner of a once lost its session",
-	reachedCompletedForWaiters:  "once done while others waited",
-	reachedResultRead:           "result of a once read",
-	reachedSignalled:            "signal woke a waiter",
-	reachedBroadcast:            "broadcast woke waiters",
-	reachedSignalOfNobody:       "signal without a waiter",
-	reachedSignalPassed:         "signal passed on by a waiter that ended",
-	reachedSwapped:              "CompareAndSwap swapped",
-	reachedNotSwapped:           "CompareAndSwap did not swap",
-	reachedRemoved:              "object deleted",
-	reachedRemoveRefused:        "deletion refused while used",
-	reachedLineage:              "wait with a lineage",
-	reachedDeadlock:             "deadlock refused",
-	reachedCycle:                "deadlock of several waits",
-	reachedDeadlockLater:        "waiter refused for a later deadlock",
-	reachedMapWatched:           "entry of a map watched",
-	reachedFull:                 "receive refused because the session is full",
-	reachedRestored:             "restore from a backup",
-	reachedRestoredUsed:         "session after a restore",
-	reachedOrdered:              "SelectOrdered took a later arm",
-	reachedBatchCut:             "part of a batch sent",
-	reachedBatchReceived:        "batch serves a waiting receiver",
-	reachedDelegated:            "lock delegated",
-	reachedTakenUp:              "idle lock taken up again",
-	reachedTakenUpTooLate:       "idle lock taken up too late",
-	reachedWithdrawn:            "delegation withdrawn",
-	reachedWithdrawnIdle:        "delegation of an idle lock withdrawn",
-	reachedIdleReleased:         "idle lock released",
-	reachedIdleLost:             "idle lock lost",
-	reachedUpgraded:             "upgrade while calls wait",
-	reachedTooNew:               "limiter refused before the upgrade",
-	reachedRefilled:             "tokens after a wait",
-	reachedFailedFast:           "wait for tokens failed fast",
-	reachedBurstLowered:         "waiter refused for a lower burst",
-	reachedDebt:                 "limiter in debt after Adjust",
-	reachedReservedBehind:       "reservation behind waiters",
-	reachedReservationDue:       "reservation fell due",
-	reachedReservationCancelled: "reservation cancelled",
-	reachedRateChanged:          "rate changed with open reservations",
-	reachedNumbered:             "slots for a hold from before the upgrade",
-	reachedScatteredSlots:       "slots in several ranges",
-	reachedSlotReleased:         "slot released by its number",
-	reachedTurn:                 "granted before an earlier waiter, by turn",
-	reachedMovedUp:              "first waiter of a group moved up",
-	reachedMinHold:              "lock kept for its minimum time",
-	reachedMinHoldOfDead:        "minimum hold outlasted its session",
-	reachedUnusedMinHold:        "minimum hold ended unused",
-	reachedOnceExpired:          "result of a once expired",
-	reachedDelayOver:            "delayed element fell due",
-	reachedDelayedInClosed:      "delayed element in a closed channel",
-	reachedBackoffGrown:         "backoff grew",
-	reachedUnusedElement:        "element returned unused",
-	reachedRejected:             "element failed permanently",
-	reachedDeadByCrash:          "last attempt ended with its session",
-	reachedDeadLetter:           "dead letter received",
-	reachedMovedLater:           "dead letter moved after it waited aside",
-	reachedRedriven:             "dead letter sent back",
-	reachedRedrivenAside:        "element sent back while it waited aside",
-	reachedFailedSkipped:        "fresh receive skipped a failed element",
-	reachedOverLimit:            "attempt not counted: over a limit",
-	reachedUnresponsive:         "attempt not counted: unresponsive session",
-	reachedJobRemoved:           "job removed",
-	reachedRemovedDropped:       "attempt of a removed job failed",
-	reachedRestoredTimer:        "delay or expiry restored from a backup",
-	reachedRestoredLimiter:      "limiter restored from a backup",
-	reachedKeyTooNew:            "key op refused before the upgrade",
-	reachedRefusedByLeader:      "key op refused without the log",
-	reachedSeveralKeys:          "several keys in one op",
-	reachedRivalRefused:         "Take refused by a key with its own value",
-	reachedTakeBehindWaiter:     "Take of a free lock refused for a waiter",
-	reachedOwnKeyFound:          "own key found after a lost answer",
-	reachedKeyShortened:         "key shortened",
-	reachedKeyExpired:           "key expired",
-	reachedKeyRevoked:           "key revoked",
-	reachedUndone:               "Take undone",
-	reachedUndoTooLate:          "Undo of a confirmed key",
-	reachedPlaceCollected:       "place collected",
-	reachedTurnMissed:           "place missed its turn",
-	reachedPlaceEnded:           "silent place ended",
-	reachedEndPlacesLate:        "EndPlaces after the place was collected",
-	reachedKeyRestored:          "key restored from a backup",
+	reachedCut:              "stream cut",
+	reachedHalfOpen:         "half-open stream",
+	reachedElected:          "node elected",
+	reachedDeposed:          "replaced leader continued for a while",
+	reachedOutage:           "no leader for a while",
+	reachedPausedOut:        "paused leader replaced",
+	reachedUnknown:          "result of a proposal unknown",
+	reachedLateCommit:       "entry committed by the next leader",
+	reachedTruncated:        "entry lost with its leader",
+	reachedDouble:           "command twice in an entry",
+	reachedAgain:            "command repeated in a later entry",
+	reachedDropped:          "frame dropped",
+	reachedGap:              "frame refused after a dropped one",
+	reachedRestart:          "node restarted from a snapshot",
+	reachedReplayed:         "node restarted from an old snapshot",
+	reachedCrash:            "client died",
+	reachedJump:             "clock jumped",
+	reachedRenewalLost:      "renewal lost",
+	reachedRenewalRevoked:   "renewal refused: revoked",
+	reachedRevoked:          "session revoked",
+	reachedRevokedNow:       "session revoked at once",
+	reachedHoldRecalled:     "one hold revoked",
+	reachedHoldTaken:        "one hold revoked at once",
+	reachedRecalled:         "hold recalled",
+	reachedLateOpen:         "session opened after its own deadline",
+	reachedReplacedNamed:    "results of a replaced session",
+	reachedEndRacesGrant:    "call ended while its grant was under way",
+	reachedLostExpired:      "lost: expired",
+	reachedLostPaused:       "lost: paused",
+	reachedLostRevoked:      "lost: revoked",
+	reachedLostEnded:        "lost: ended by the cluster",
+	reachedReleaseLost:      "change of a hold that was lost",
+	reachedBusy:             "Try refused: busy",
+	reachedTimedOut:         "wait timed out",
+	reachedNoLongerFits:     "call refused as invalid, as after a lower limit",
+	reachedWorkGoesOn:       "work continued after a loss",
+	reachedCallAgain:        "unary call repeated",
+	reachedCallLost:         "unary message lost",
+	reachedForgotten:        "forgotten request id used for a new call",
+	reachedForgottenRefused: "forgotten request id refused",
+	reachedCallerLost:       "unary session lost with open calls",
+	reachedCallerRevoked:    "unary session revoked",
+	reachedCallerCrash:      "caller died",
+	reachedWatchMoved:       "watch resumed at another node",
+	reachedWatchSkipped:     "watch skipped changes",
+	reachedMapWatched:       "entry of a map watched",
+	reachedRestored:         "restore from a backup",
+	reachedDelegated:        "lock delegated",
+	reachedTakenUp:          "idle lock taken up again",
+	reachedTakenUpTooLate:   "idle lock taken up too late",
+	reachedWithdrawn:        "delegation withdrawn",
+	reachedWithdrawnIdle:    "delegation of an idle lock withdrawn",
+	reachedIdleReleased:     "idle lock released",
+	reachedIdleLost:         "idle lock lost",
+	reachedRefusedByLeader:  "key op refused without the log",
+	reachedOwnKeyFound:      "own key found after a lost answer",
 }
 
-func (c *coverage) hit(k situation) { c[k]++ }
+// requiredStates returns the states of the model that the simulation must reach.
+func requiredStates() []string {
+	return []string{
+		// sessions and requests
+		"frame of an old stream", "op about a taken hold", "granted again", "two sessions ended in one entry", "upgraded while calls wait",
+		"request joined", "request answered again", "end before its request", "request overtaken by its end", "a session holds too much",
+
+		// locks, semaphores and elections
+		"LockAll granted", "SelectOrdered took a later arm", "went first by priority", "went first by turn", "moved up",
+		"a lock-delay began", "before the minimum time, ending 1", "a session ended before the minimum time", "unused before the minimum time",
+		"slots with a gap", "released slots", "led", "proclaimed", "transferred", "transfer without a candidate",
+		"deadlock of 1", "deadlock of 2", "deadlock by a resize",
+
+		// channels
+		"met", "met a waiting select", "received by priority", "delivered again", "acknowledged", "returned, ending 2",
+		"closed, side 1, waited", "closed, side 2, waited", "closed, side 2", "batch cut by a full channel", "batch met a receiver",
+		"a delay ended, closed false", "a delay ended, closed true", "backoff after attempt 2", "returned unused",
+		"nack, permanent true, dead true", "given up with its session", "delivered a dead letter", "moved after it waited aside",
+		"redriven", "redriven from aside", "skipped a failed element", "postponed, version 12, backoff false",
+		"unresponsive, ending 2", "removed in state 1", "a removed element was dropped",
+
+		// wait groups, onces, conds and maps
+		"settled a count of another session", "below zero", "change 9", "cut short", "at zero",
+		"the runner of a once lost its session", "read", "read, waited", "a result expired",
+		"signalled", "granted after a broadcast", "signalled without waiters", "a Signal passed on",
+		"swapped true", "swapped false", "deleted kind 5", "deletion with waiters",
+
+		// limiters
+		"took tokens, waited", "failed fast", "refused by a lower burst", "adjusted into debt", "reserved behind waiters",
+		"a reservation fell due", "a reservation cancelled", "a new rate settled reservations",
+
+		// keys
+		"several keys in one op", "a Take refused by a key with its value", "a free lock with a waiter", "a key shortened",
+		"key ending 2, place false", "key ending 4, place false", "undone", "too late to undo", "a place collected",
+		"a place missed its turn", "a place ended, in its turn: false", "EndPlaces for a key",
+
+		// restores
+		"a session after a restore", "a delay restored", "a limiter restored", "a key restored",
+	}
+}
+
+func (c *coverage) hit(k situation) { c.situations[k]++ }
 
 func (c *coverage) hitIf(reached bool, k situation) {
 	if reached {
@@ -373,16 +221,33 @@ func (c *coverage) countEnd(e clientsession.Event, call *streamCall) {
 }
 
 func (c *coverage) add(other *coverage) {
-	for i, n := range other {
-		c[i] += n
+	for i, n := range other.situations {
+		c.situations[i] += n
+	}
+	for state, n := range other.states {
+		c.states[state] += n
+	}
+}
+
+// all yields the name and count of each situation and required state.
+func (c *coverage) all(yield func(string, int) bool) {
+	for i, n := range c.situations {
+		if !yield(situationNames[i], n) {
+			return
+		}
+	}
+	for _, state := range requiredStates() {
+		if !yield("model: "+state, c.states[state]) {
+			return
+		}
 	}
 }
 
 // missing returns the situations that were never reached.
 func (c *coverage) missing() (names []string) {
-	for i, n := range c {
+	for name, n := range c.all {
 		if n == 0 {
-			names = append(names, situationNames[i])
+			names = append(names, name)
 		}
 	}
 	return names
@@ -390,8 +255,8 @@ func (c *coverage) missing() (names []string) {
 
 func (c *coverage) String() string {
 	var b strings.Builder
-	for i, n := range c {
-		fmt.Fprintf(&b, "%10d  %s\n", n, situationNames[i])
+	for name, n := range c.all {
+		fmt.Fprintf(&b, "%10d  %s\n", n, name)
 	}
 	return b.String()
 }

@@ -55,7 +55,7 @@ func (s *streamCall) unlock() {
 
 // isWanted reports whether calls wait for the lock.
 func (s *streamCall) isWanted() bool {
-	return len(s.user.client.w.model.state(s.arms[0].On).queues[core.SideNone]) > 0
+	return len(s.user.client.w.model.Queue(s.arms[0].On)) > 0
 }
 
 // releaseIdle releases the hold if it was not used since (rule F7).
@@ -98,7 +98,7 @@ func (s *streamCall) enter(before clientsession.Usage) {
 // checkExcludes checks that no other client has the lock when a program enters its critical section.
 func (s *streamCall) checkExcludes() {
 	w := s.user.client.w
-	if w.model.isTakenAway(s) { // the client cannot know that yet (rule A9)
+	if w.history.isTakenAway(s) { // the client cannot know that yet (rule A9)
 		return
 	}
 	o := w.object(s.arms[0].On)

@@ -14,6 +14,7 @@
 // and restored. Everything else is simulated, with the same failure modes as the real components:
 //
 //	world.go, faults.go       virtual time, components and fault injection
+//	restore.go                the loss of all nodes, and their restore from a backup
 //	log.go                    the replicated log and leader elections
 //	node.go, serve.go         a node's replica and server
 //	stream.go                 the network that carries a stream
@@ -29,30 +30,25 @@
 //     Machine.Check passes (node.go).
 //   - Clients never believe that they have conflicting holds. Tokens increase, and each call gets a
 //     single result that matches its effect (holds.go, user.go).
-//   - Responses agree with a simple reference model that replays the log op by op (steps.go,
-//     model*.go). Waiters are served in order, no call blocks unnecessarily, no deadlock is missed or
-//     falsely reported, and every primitive behaves as documented.
-//   - A limiter grants no more tokens than its burst and rate allow on the cluster clock
-//     (modellimiter.go).
-//   - No slot has two holders (slots.go), and groups take turns (modelturns.go).
-//   - No element is lost or duplicated by delays, retries or dead-lettering (modelretries.go).
-//   - Fresh receives get no failed element, a delivery to an unresponsive session does not count, and
-//     an operator's list and removals agree with the channel's contents (modeljobs.go).
-//   - Timers fire neither early nor late, even after a restore (modeltime.go).
-//   - A Redis key never expires while its client still relies on it. A Redis operation never overtakes
-//     a waiter, and modifies a key only if the value and owner match (modelkeys.go).
-//   - A watcher can reconstruct the state from the changes that it receives. The result matches the
-//     state obtained by replaying the state machine's events. The watcher sees each change exactly
-//     once, even if it moves between nodes (changes.go).
+//   - Results, events and changes agree with the reference model, internal/testenv/model, and so do
+//     each channel's elements and each limiter's tokens. Waiters are served in order, groups take turns,
+//     no deadlock is missed or falsely reported, and timers fire neither early nor late (history.go).
+//   - An entry has the same effect as its commands and ops applied one by one (split.go).
+//   - No two clients believe that they have the same slot (slots.go).
+//   - A Redis key never expires while its client still relies on it, and a revoked hold ends within the
+//     time that the operator was told (history.go).
+//   - A watcher can reconstruct the model's state from the changes that it receives. The watcher sees
+//     each change exactly once, even if it moves between nodes (changes.go).
 //   - Every call completes once the faults stop. Only persistent data remains after all sessions have
 //     ended.
 //   - A cluster restored from a backup never reuses a token, ID or revision, and honors the old
-//     cluster's leases (faults.go).
+//     cluster's leases (restore.go).
 //   - The runs cover every scenario that the simulation was designed to reach (coverage.go).
 //
 // Half of all test cases use limiters, slots, groups, retries and timers. In a third of those cases,
-// the features are enabled by an upgrade during the run. Redis clients take part in half of the cases
-// that use locks.
+// the cluster starts at the previous release's state machine version and is upgraded during the run.
+// Some of the other cases stay at that version. Redis clients take part in half of the cases that use
+// locks.
 //
 // A failing case is shrunk and then printed. Regression cases live in testdata, where go test runs
 // them.

@@ -6,7 +6,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"github.com/cespare/xxhash/v2"
+	"coordd.dev/internal/testenv/model"
 )
 
 // scheduleFaults schedules the faults of the case, each kind at its own pace.
@@ -45,14 +45,10 @@ func (w *world) scheduleFaults() {
 
 // commonVersion returns the latest version of the machine that all nodes know now.
 func (w *world) commonVersion() uint64 {
-	switch early := w.now < w.Upgrade; {
-	case w.Seed%4 == 0 && (early || !w.Version6 && w.Redis == 0):
-		return 1
-	case early:
-		return core.VersionOfLimiters - 1
-	default:
-		return machine.Version
+	if w.now < w.Upgrade || w.Seed%4 == 0 && !w.Scheduling && w.Redis == 0 {
+		return core.OldestServed
 	}
+	return machine.Version
 }
 
 // upgrade lets the leader propose the common version. If that fails, the next leader does it.
@@ -204,8 +200,8 @@ func (w *world) revokeSession() {
 	if len(w.callers) > 0 && chance(w.faultRand, 3) {
 		id = uint64(w.callers[w.faultRand.IntN(len(w.callers))].session)
 	}
-	if keys := w.model.keys; len(keys) > 0 && chance(w.faultRand, 2) {
-		id = uint64(keys[w.faultRand.IntN(len(keys))].id.Session)
+	if keys := w.model.KeySessions(); len(keys) > 0 && chance(w.faultRand, 2) {
+		id = uint64(keys[w.faultRand.IntN(len(keys))].ID)
 	}
 	if n == nil || n.paused || id == 0 {
 		return
@@ -216,87 +212,33 @@ func (w *world) revokeSession() {
 	n.submit(command{data: machine.AppendCommand(nil, c)})
 }
 
-// wallClock is the time when a run begins, in Unix milliseconds.
-const wallClock = 1_800_000_000_000
-
-// A backup is a snapshot of the cluster, with the state of the model at that time.
-type backup struct {
-	data     []byte
-	takenAt  int64 // in Unix milliseconds
-	objects  map[core.Object]*objectState
-	sessions map[core.SessionID]bool
-	keys     []keyState
-
-	minHoldLeft core.Clock // the longest rest of a minimum hold
-}
-
-func (w *world) unixMilli() int64 { return wallClock + w.now.Milliseconds() }
-
-// loseCluster takes a backup. Some time later all nodes are lost, and new ones restore the backup.
-// Clients do not learn of it.
-func (w *world) loseCluster() {
-	n := w.log.leader
-	if n == nil || n.paused || n.applied < len(w.log.entries) || n.machine.Cluster() == "" || w.clusterWillBeLost {
+// revokeHold revokes a random hold (rule A9). The command might arrive just as the client releases the hold, and
+// might be delivered twice.
+func (w *world) revokeHold() {
+	n, holds := w.log.leader, w.holds()
+	if n == nil || n.paused || len(holds) == 0 {
 		return
 	}
-	n.takeSnapshot()
-	b := &backup{data: n.snapshot, takenAt: w.unixMilli(), objects: w.model.objectsAfterRestore(w), sessions: map[core.SessionID]bool{}}
-	for _, h := range w.model.holds {
-		b.minHoldLeft = max(b.minHoldLeft, h.minUntil-w.model.clock)
+	slices.SortFunc(holds, func(a, b *model.Call) int { return a.ID().Compare(b.ID()) })
+	h := holds[w.faultRand.IntN(len(holds))]
+	c := &machine.RevokeHold{Hold: h.ID(), On: h.Arms[w.faultRand.IntN(len(h.Arms))].On, Now: chance(w.faultRand, 2)}
+	w.tracef("an operator revokes hold %v of %s, at once: %v", c.Hold, c.On.Name, c.Now)
+	for range 1 + w.faultRand.IntN(2) {
+		n.submit(command{data: machine.AppendCommand(nil, c)})
 	}
-	for id, s := range w.model.sessions {
-		if !s.over {
-			b.sessions[id] = true
-		}
-	}
-	b.keys = w.model.savedKeys()
-	for _, k := range b.keys {
-		b.sessions[k.id.Session] = true
-	}
-	w.clusterWillBeLost = true
-	w.after(10*time.Millisecond+upTo(w.faultRand, 500*time.Millisecond), func() {
-		if w.clusterWillBeLost = false; !w.healed {
-			w.rebuild(b)
-		}
-	})
 }
 
-// rebuild replaces all nodes by new ones that restore a backup.
-func (w *world) rebuild(b *backup) {
-	w.tracef("-- all nodes are lost; new ones restore the backup")
-	w.coverage.hit(reachedRestored)
-	for _, n := range w.nodes {
-		n.resume() // so that the messages that wait for it arrive or fail
+// removeJob removes a random job (rule E15). The command might arrive after the job has moved on, and might be
+// delivered twice.
+func (w *world) removeJob() {
+	n, o := w.log.leader, w.objects[w.faultRand.IntN(len(w.objects))]
+	elements := w.channel(o.on).Elements
+	if n == nil || n.paused || !w.tracksJobs() || len(elements) == 0 {
+		return
 	}
-	w.log.endTerm()
-	w.log.inFlight, w.log.entries, w.log.hashes, w.log.changes = nil, nil, nil, nil
-	for _, n := range w.nodes {
-		n.follow()
-		n.machine, n.applied, n.snapshot, n.recentChanges, n.lastDropped = machine.New(), 0, nil, nil, 0
+	e := elements[w.faultRand.IntN(len(elements))]
+	w.tracef("an operator removes %q from %s", e.Value, o.on.Name)
+	for range 1 + w.faultRand.IntN(2) {
+		n.submit(command{data: machine.AppendCommand(nil, &machine.RemoveJob{Name: o.on.Name, ID: e.ID})})
 	}
-	for _, o := range w.objects {
-		o.dropHoldsMissingIn(b)
-	}
-	w.model.rebuild(b)
-	w.log.term++
-	w.log.append(entry{term: w.log.term, commands: b.commands(w.unixMilli())})
-	w.log.elect(w.randomNode())
-}
-
-// commands returns the commands that restore the backup.
-func (b *backup) commands(now int64) (out [][]byte) {
-	commands := []machine.Command{
-		&machine.Bootstrap{Cluster: "sim", Floor: 1}, &machine.Upgrade{Version: machine.Version}, &machine.RestoreBegin{ID: "r"},
-	}
-	for piece := range slices.Chunk(b.data, machine.MaxPieceBytes) {
-		n := uint64(len(commands) - 3)
-		commands = append(commands, &machine.RestorePiece{ID: "r", N: n, Data: string(piece)})
-	}
-	commands = append(commands, &machine.RestoreFinish{
-		ID: "r", Size: int64(len(b.data)), Sum: xxhash.Sum64(b.data), Now: now, TakenAt: b.takenAt,
-	})
-	for _, c := range commands {
-		out = append(out, machine.AppendCommand(nil, c))
-	}
-	return out
 }

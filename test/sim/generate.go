@@ -47,7 +47,7 @@ func (g generator) request() *request {
 		if chance(g.r, 24) {
 			return &request{opType: machine.OpClose, on: o.on, n: o.limit}
 		}
-		if g.w.Batches && g.w.model.version >= core.VersionOfSendAll && chance(g.r, 5) {
+		if g.w.Batches && g.w.hasStarted() && chance(g.r, 5) {
 			return g.sendAll(o)
 		}
 		if r := g.retryOp(o); r != nil {
@@ -68,6 +68,16 @@ func (g generator) request() *request {
 	default:
 	}
 	return g.wait(o)
+}
+
+// sendAll returns a bulk send (rule E14).
+func (g generator) sendAll(o *object) *request {
+	b := &machine.Batch{Channel: o.on.Name, Capacity: o.limit, Priority: g.r.Int32N(2)}
+	for range 1 + g.r.IntN(4) {
+		g.w.sentElements++
+		b.Elements = append(b.Elements, fmt.Sprint("e", g.w.sentElements))
+	}
+	return &request{opType: machine.OpSendAll, on: o.on, batch: b}
 }
 
 // deleteInterval returns how many calls there are for each deletion of an object, on average. Onces, wait
@@ -106,7 +116,7 @@ func (g generator) wait(o *object) *request {
 	if chance(g.r, 6) {
 		w.Priority = int32(g.r.IntN(3)) - 1
 	}
-	if g.w.usesVersion6() {
+	if g.w.usesScheduling() {
 		g.addWaitOptions(&w)
 	}
 	return &request{opType: machine.OpWait, wait: w}
@@ -137,7 +147,7 @@ func (g generator) arm(o *object) core.Arm {
 		} else {
 			a.Ack = o.limit > 0 && chance(g.r, 2)
 		}
-		if g.w.usesVersion6() {
+		if g.w.usesScheduling() {
 			g.adaptChannelArm(o, &a)
 		}
 	case core.Limiter:
@@ -176,7 +186,7 @@ func (g generator) selectArms(arms []core.Arm) []core.Arm {
 func (g generator) mapOp(o *object) *request {
 	op := &table.Op{Verb: table.Load + table.Verb(g.r.IntN(int(table.Range)))}
 	if op.Verb < table.Clear {
-		if op.Key = fmt.Sprint("k", g.r.IntN(3)); op.Key == "k0" && g.w.model.version >= core.VersionOfEmptyKeys {
+		if op.Key = fmt.Sprint("k", g.r.IntN(3)); op.Key == "k0" {
 			op.Key = ""
 		}
 	} else if !chance(g.r, 3) {
@@ -188,7 +198,7 @@ func (g generator) mapOp(o *object) *request {
 	default:
 	}
 	if op.Verb == table.CompareAndSwap || op.Verb == table.CompareAndDelete {
-		if op.Old = g.w.model.state(o.on).pairs[op.Key]; chance(g.r, 2) {
+		if op.Old = g.w.entries(o.on)[op.Key]; chance(g.r, 2) {
 			op.Old = g.value()
 		}
 	}
@@ -197,8 +207,8 @@ func (g generator) mapOp(o *object) *request {
 
 // change returns a change of a hold of n permits of an arm, or nil if there is none.
 func (g generator) change(a core.Arm, n int64, slots []slot) *request {
-	if g.w.usesVersion6() && !chance(g.r, 3) {
-		if r := g.version6Change(a, slots); r != nil {
+	if g.w.usesScheduling() && !chance(g.r, 3) {
+		if r := g.schedulingChange(a, slots); r != nil {
 			return r
 		}
 	}
@@ -261,8 +271,8 @@ func endsHold(do machine.OpType) bool {
 
 // newLeader returns the session to which a leadership is transferred. Mostly it is a candidate.
 func (g generator) newLeader(on core.Object) core.SessionID {
-	if q := g.w.model.state(on).queues[core.SideNone]; len(q) > 0 && !chance(g.r, 4) {
-		return q[g.r.IntN(len(q))].id.Session
+	if q := g.w.model.Queue(on); len(q) > 0 && !chance(g.r, 4) {
+		return q[g.r.IntN(len(q))].Session.ID
 	}
 	if n := g.r.IntN(len(g.w.clients) + len(g.w.callers)); n >= len(g.w.clients) {
 		return g.w.callers[n-len(g.w.clients)].session
@@ -270,3 +280,5 @@ func (g generator) newLeader(on core.Object) core.SessionID {
 	id, _ := g.w.randomClient().session.Current()
 	return core.SessionID(id)
 }
+
+func readsOnly(op *table.Op) bool { return op.Verb == table.Load || op.Verb == table.Range }

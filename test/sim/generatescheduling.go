@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -8,17 +9,30 @@ import (
 	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv/model"
 )
 
-// The functions in this file generate calls that require core.VersionOfLimiters. They choose each
-// call based on the model's state, because purely random calls rarely produce situations such as a
-// full dead-letter channel.
+// The functions in this file generate calls that use limiters, slots, groups, retries and timers.
+// They choose each call based on the model's state, because purely random calls rarely produce
+// situations such as a full dead-letter channel.
 
-// usesVersion6 reports whether the simulated programs currently use the features of state machine
-// version 6. Rate limiters are an exception: the programs try to use them even before the upgrade, to
-// check that the cluster rejects those calls.
-func (w *world) usesVersion6() bool {
-	return w.Version6 && w.model.version >= core.VersionOfLimiters
+// deadLetterName names the one dead-letter channel of a run. The rules do not say in which order elements move
+// to several of them. All calls on it name its capacity, so it exists whenever one of them waits.
+const deadLetterName = "dead"
+
+// hasStarted reports whether the cluster has applied its first entry. Programs use optional features only from then
+// on, and the runs of the saved cases depend on that.
+func (w *world) hasStarted() bool { return w.model.Version != 0 }
+
+// usesScheduling reports whether programs currently use the calls in this file. They use limiters regardless.
+func (w *world) usesScheduling() bool { return w.Scheduling && w.hasStarted() }
+
+// tracksJobs reports whether programs and operators currently use the features for failing jobs (rule E15).
+func (w *world) tracksJobs() bool { return w.Failures && w.model.Version >= core.VersionOfJobs }
+
+// channel returns the model's channel, or an empty one if there is none.
+func (w *world) channel(on core.Object) *model.Channel {
+	return cmp.Or(w.model.FindChannel(on), &model.Channel{})
 }
 
 // duration returns a random positive duration of up to d, in nanoseconds.
@@ -57,14 +71,14 @@ func (g generator) limiterArm(o *object) core.Arm {
 
 func (g generator) limiterOp(o *object) *request {
 	op := &machine.LimiterOp{Rate: o.rate, Burst: o.limit}
-	switch b := g.w.model.state(o.on).bucket; {
-	case b != nil && len(b.reservations) > 0 && chance(g.r, 3):
-		op.Verb, op.Reservation = machine.LimiterCancel, b.reservations[g.r.IntN(len(b.reservations))].name
+	switch l := g.w.model.Limiters[o.on]; {
+	case l != nil && len(l.Reservations) > 0 && chance(g.r, 3):
+		op.Verb, op.Reservation = machine.LimiterCancel, model.ReservationName(l.Reservations[g.r.IntN(len(l.Reservations))].Ticket)
 	case chance(g.r, 4):
 		op.Verb, op.Tokens = machine.LimiterAdjust, g.r.Int64N(7)-3
 	case chance(g.r, 4):
 		if op.Verb = machine.LimiterSet; chance(g.r, 2) {
-			op.NewRate = new(core.NewRate([]float64{0, 7, 10, 33.3, 100, math.Inf(1)}[g.r.IntN(6)]))
+			op.NewRate = new(core.NewRate([]float64{0, 7, 11, 101.0 / 3, 101, math.Inf(1)}[g.r.IntN(6)])) // the model needs odd thirds
 		}
 		if op.NewRate == nil || chance(g.r, 3) {
 			op.NewBurst = new(g.r.Int64N(6))
@@ -78,16 +92,16 @@ func (g generator) limiterOp(o *object) *request {
 
 // retryOp returns an op that exercises a buffered channel's retry features. It can return nil.
 func (g generator) retryOp(o *object) *request {
-	dead := g.w.model.state(channel.Named(deadLetterName))
-	switch on := g.w.model.state(o.on); {
-	case !g.w.usesVersion6() || o.limit == 0:
+	dead := g.w.channel(channel.Named(deadLetterName))
+	switch ch := g.w.channel(o.on); {
+	case !g.w.usesScheduling() || o.limit == 0:
 	case o.on.Name == deadLetterName:
-		if on.capacity == core.DefaultCapacity || chance(g.r, 12) {
+		if ch.Capacity == core.DefaultCapacity || chance(g.r, 12) {
 			return &request{opType: machine.OpResize, on: o.on, n: 1 + g.r.Int64N(2)}
 		}
-	case !on.hasPolicy() && chance(g.r, 2), chance(g.r, 16):
+	case ch.Policy == core.RetryPolicy{} && chance(g.r, 2), chance(g.r, 16):
 		return &request{opType: machine.OpSetPolicy, on: o.on, n: o.limit, policy: g.policy()}
-	case chance(g.r, 24), chance(g.r, 3) && slices.ContainsFunc(dead.elements, func(el *element) bool { return el.dead.Channel != "" }):
+	case chance(g.r, 24), chance(g.r, 3) && slices.ContainsFunc(dead.Elements, func(e *model.Element) bool { return e.Dead != nil }):
 		return &request{opType: machine.OpRedrive, on: o.on, n: 1 + g.r.Int64N(3), value: deadLetterName}
 	}
 	return nil
@@ -108,10 +122,10 @@ func (g generator) policy() *core.RetryPolicy {
 // sends decides whether a channel operation should send or receive. When retries are enabled, it
 // favors sending if the buffer is empty and receiving otherwise. This keeps elements flowing.
 func (g generator) sends(o *object) bool {
-	if !g.w.usesVersion6() || o.limit == 0 || chance(g.r, 3) {
+	if !g.w.usesScheduling() || o.limit == 0 || chance(g.r, 3) {
 		return chance(g.r, 2)
 	}
-	return len(g.w.model.state(o.on).buffer()) == 0 && o.on.Name != deadLetterName
+	return len(g.w.channel(o.on).Buffer()) == 0 && o.on.Name != deadLetterName
 }
 
 // adaptChannelArm randomly modifies a channel operation. It can add a delay to a send operation, or
@@ -125,9 +139,9 @@ func (g generator) adaptChannelArm(o *object, a *core.Arm) {
 	}
 }
 
-// version6Change is like the change method, but generates operations that were added in version 6. It
-// returns nil if none of them applies to the hold.
-func (g generator) version6Change(a core.Arm, slots []slot) *request {
+// schedulingChange is like the change method, but releases a slot, fails a delivery, or stores a result that
+// expires. It returns nil if none of them applies to the hold.
+func (g generator) schedulingChange(a core.Arm, slots []slot) *request {
 	switch {
 	case len(slots) > 1:
 		return &request{opType: machine.OpReleaseSlots, slots: []int64{slots[g.r.IntN(len(slots))].number}}

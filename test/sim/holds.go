@@ -34,7 +34,7 @@ func newObjects(n int, of kinds, r *rand.Rand) (out []*object) {
 			case core.Channel:
 				o.limit = max(0, r.Int64N(5)-1)
 			case core.Limiter:
-				o.limit, o.rate = 1+r.Int64N(4), core.NewRate(float64(20+r.IntN(130))/3)
+				o.limit, o.rate = 1+r.Int64N(4), core.NewRate(float64((20+r.IntN(130))|1)/3) // the model needs odd thirds
 			default:
 			}
 			o.highestLimit = o.limit
@@ -66,9 +66,6 @@ type believedHold interface {
 
 	// share returns the arm for an object, with the permits that the client believes to have.
 	share(core.Object) core.Arm
-
-	// sessionID returns the session that has the hold.
-	sessionID() core.SessionID
 
 	// logID returns the id of the call in the log.
 	logID() core.ID
@@ -108,9 +105,28 @@ func (w *world) checkBelievedHolds() {
 	for _, o := range w.objects {
 		for _, x := range o.holds {
 			if x.isBelieved() {
-				w.model.checkBelieved(w, x)
+				w.checkBelieved(x)
 			}
 		}
+	}
+}
+
+// checkBelieved checks that the log has a hold that a client may still use.
+func (w *world) checkBelieved(x believedHold) {
+	if w.history.clusterOf(x.logID().Session) < len(w.history.lost) {
+		return // the hold belongs to a cluster that was lost
+	}
+	h := w.activeHold(x.logID())
+	if h == nil {
+		w.failf("believed: the client may still use a hold that the log does not have: %v", x)
+		return
+	}
+	n, known := x.permits()
+	switch slots := slotsOf(h.Arms, h.SlotRanges(h.Arms...)); {
+	case known && len(h.Arms) == 1 && h.Arms[0].N != n:
+		w.failf("believed: the client believes to have %d permits, but the log says %d: %v", n, h.Arms[0].N, x)
+	case known && !slices.Equal(x.believedSlots(), slots):
+		w.failf("believed: the client believes to have the slots %v, but the log says %v: %v", x.believedSlots(), slots, x)
 	}
 }
 
@@ -177,17 +193,15 @@ func armOn(arms []core.Arm, n int64, on core.Object) core.Arm {
 func (s *streamCall) isBelieved() bool {
 	id, deadline := s.user.client.session.Current()
 	return s.state == stateHolding && !s.endRequested && !s.endsByChange && !s.user.client.dead && id == s.session &&
-		s.user.client.now() < deadline && !s.user.client.w.model.isTakenAway(s)
+		s.user.client.now() < deadline && !s.user.client.w.history.isTakenAway(s)
 }
 
 func (s *streamCall) excludesOthers() bool {
 	c := s.user.client
-	return s.isBelieved() || c.now() < s.workStopsAt && !c.dead && !c.w.model.isTakenAway(s)
+	return s.isBelieved() || c.now() < s.workStopsAt && !c.dead && !c.w.history.isTakenAway(s)
 }
 
 func (s *streamCall) share(on core.Object) core.Arm { return armOn(s.arms, s.numPermits, on) }
-
-func (s *streamCall) sessionID() core.SessionID { return core.SessionID(s.session) }
 
 func (s *streamCall) logID() core.ID { return s.request.lastID }
 
@@ -217,7 +231,7 @@ func (s *streamCall) granted(e clientsession.Event) {
 	for _, a := range s.arms {
 		c.w.object(a.On).recordGrant(c.w, s, a, r.token)
 	}
-	if c.w.Version6 && chance(c.rand, 12) {
+	if c.w.Scheduling && chance(c.rand, 12) {
 		c.later(0, s.end) // the program has given up just before the grant reaches it
 		return
 	}
@@ -230,7 +244,7 @@ func (s *streamCall) granted(e clientsession.Event) {
 	if chance(c.rand, 8) {
 		hold *= 4
 	}
-	if c.w.healed || c.w.Version6 && s.arms[0].On.Kind == core.Channel && chance(c.rand, 2) { // so that elements have more attempts
+	if c.w.healed || c.w.Scheduling && s.arms[0].On.Kind == core.Channel && chance(c.rand, 2) { // so that elements have more attempts
 		hold /= 8
 	}
 	switch {
@@ -358,5 +372,8 @@ func (s *streamCall) lost(e clientsession.Event) {
 // dropHoldsMissingIn removes the holds of sessions that the backup does not have. After a restore, only
 // fencing tokens protect against them.
 func (o *object) dropHoldsMissingIn(b *backup) {
-	o.holds = slices.DeleteFunc(o.holds, func(x believedHold) bool { return !b.sessions[x.sessionID()] })
+	o.holds = slices.DeleteFunc(o.holds, func(x believedHold) bool {
+		s := b.model.Session(x.logID().Session)
+		return s == nil || s.HasEnded
+	})
 }

@@ -43,7 +43,7 @@ func mainErr(args []string, out io.Writer) error {
 		if *trace {
 			to = out
 		}
-		return run(c, new(coverage), to)
+		return run(c, newCoverage(), to)
 	}
 	if _, err := changedCase(*first, *with); err != nil {
 		return err
@@ -74,9 +74,10 @@ func runSeeds(first, seeds uint64, d time.Duration, workers int, shrinking bool,
 	for i := range results {
 		all.Go(func() {
 			b := &results[i]
+			b.coverage = newCoverage()
 			for n := next.Add(1); (n <= seeds || time.Since(begin) < d) && !failed.Load(); n = next.Add(1) {
 				b.c, _ = changedCase(first+n-1, with) // mainErr has checked that there is no error
-				b.err = run(b.c, &b.coverage, nil)
+				b.err = run(b.c, b.coverage, nil)
 				b.runs++
 				b.virtual += b.c.Span
 				if b.err != nil {
@@ -87,10 +88,10 @@ func runSeeds(first, seeds uint64, d time.Duration, workers int, shrinking bool,
 		})
 	}
 	all.Wait()
-	var total batch
+	total := batch{coverage: newCoverage()}
 	for i := range results {
 		b := &results[i]
-		total.coverage.add(&b.coverage)
+		total.coverage.add(b.coverage)
 		total.runs += b.runs
 		total.virtual += b.virtual
 		if b.err != nil && total.err == nil {
@@ -100,11 +101,11 @@ func runSeeds(first, seeds uint64, d time.Duration, workers int, shrinking bool,
 	took := time.Since(begin)
 	fmt.Fprintf(out, "%d seeds from %d in %.1fs: %.0f a second, %v of faults\n%s",
 		total.runs, first, took.Seconds(), float64(total.runs)/took.Seconds(),
-		total.virtual.Round(time.Minute), &total.coverage)
+		total.virtual.Round(time.Minute), total.coverage)
 	if total.err != nil {
 		fmt.Fprintf(out, "FAILED %v\n%v\n", total.c, total.err)
 		if shrinking {
-			total.c, total.err = shrink(total.c, total.err, func(c testCase) error { return run(c, new(coverage), nil) })
+			total.c, total.err = shrink(total.c, total.err, func(c testCase) error { return run(c, newCoverage(), nil) })
 		}
 		return fmt.Errorf("%w\nrun it again: go run ./test/sim -case '%v' -trace", total.err, total.c)
 	}
@@ -123,5 +124,5 @@ type batch struct {
 	err      error    // of the last case, which ends the batch
 	runs     int
 	virtual  time.Duration
-	coverage coverage
+	coverage *coverage
 }

@@ -199,19 +199,19 @@ type keyHold struct {
 }
 
 func (h *keyHold) isBelieved() bool {
-	return h.client.now() < h.deadline && h.client.w.model.protected[h.token]
+	return h.client.now() < h.deadline && h.client.w.history.protected[h.token]
 }
 
 func (h *keyHold) excludesOthers() bool { return h.isBelieved() }
 
 func (h *keyHold) share(on core.Object) core.Arm { return core.Arm{On: on, N: 1} }
 
-func (h *keyHold) sessionID() core.SessionID { return h.logID().Session }
-
 // logID returns an id that no hold has if the key has ended.
 func (h *keyHold) logID() core.ID {
-	if k := h.client.w.model.findKey(func(k *keyState) bool { return k.token == h.token }); k != nil {
-		return k.id
+	for _, c := range h.client.w.model.Calls {
+		if c.Token == h.token && c.Session.Key != nil {
+			return c.ID()
+		}
 	}
 	return core.ID{Session: math.MaxUint64}
 }
@@ -222,4 +222,8 @@ func (h *keyHold) believedSlots() []slot { return nil }
 
 func (h *keyHold) String() string {
 	return fmt.Sprintf("Redis client %d with token %d (%s)", h.client.id, h.token, keyOpText(&h.take))
+}
+
+func lockNamed(name string) core.Object {
+	return core.Object{Kind: core.Lock, Name: name}
 }

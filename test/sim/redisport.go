@@ -3,10 +3,10 @@ package main
 import (
 	"time"
 
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
+	encoding "coordd.dev/internal/core/wire"
 )
 
 // This file simulates what is between a Redis client and the machine. A node makes the ops of its Redis clients in an
@@ -116,9 +116,19 @@ func (w *world) sweepKeys() {
 			n.run(func() { n.submit(command{data: machine.AppendCommand(nil, silent)}) })
 		})
 	}
-	for _, k := range w.model.keys {
-		if w.healed && !k.place && k.endsAt == core.Never {
-			n.submit(command{data: machine.AppendCommand(nil, &machine.Revoke{Session: k.id.Session, Now: true})})
+	for _, s := range w.model.KeySessions() {
+		if w.healed && !s.Key.Place && s.TTL == 0 {
+			n.submit(command{data: machine.AppendCommand(nil, &machine.Revoke{Session: s.ID, Now: true})})
 		}
 	}
+}
+
+// decodeKeyResult decodes the data of the answer to a key op.
+func (w *world) decodeKeyResult(data string) keyop.Result {
+	d := encoding.NewDecoder([]byte(data))
+	r := keyop.DecodeResult(d)
+	if err := d.Close(); err != nil {
+		w.failf("key: decode a result: %w", err)
+	}
+	return r
 }

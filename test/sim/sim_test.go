@@ -15,10 +15,10 @@ import (
 
 // The seeds are fixed, so that a test run reaches the same situations until the code changes.
 func TestSeeds(t *testing.T) {
-	var total coverage
+	total := newCoverage()
 	for seed := range uint64(testenv.Size(100, 2_000)) {
 		c := caseOf(seed)
-		if err := run(c, &total, nil); err != nil {
+		if err := run(c, total, nil); err != nil {
 			small, err := shrink(c, err, silent)
 			t.Fatalf("%v\nrun it again: go run ./test/sim -case '%v' -trace", err, small)
 		}
@@ -26,13 +26,13 @@ func TestSeeds(t *testing.T) {
 	if testing.Short() {
 		return // there are too few seeds for all situations
 	}
-	t.Logf("\n%v", &total)
+	t.Logf("\n%v", total)
 	for _, name := range total.missing() {
 		t.Errorf("no seed has reached this situation: %s", name)
 	}
 }
 
-func silent(c testCase) error { return run(c, new(coverage), nil) }
+func silent(c testCase) error { return run(c, newCoverage(), nil) }
 
 // TestCases runs the saved cases.
 func TestCases(t *testing.T) {
@@ -62,7 +62,7 @@ func TestSameSeedSameRun(t *testing.T) {
 	for seed := range uint64(testenv.Size(5, 20)) {
 		c := caseOf(seed)
 		var first, second bytes.Buffer
-		if err := errors.Join(run(c, new(coverage), &first), run(c, new(coverage), &second)); err != nil {
+		if err := errors.Join(run(c, newCoverage(), &first), run(c, newCoverage(), &second)); err != nil {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(first.Bytes(), second.Bytes()) {

@@ -102,9 +102,6 @@ func (u *unaryCall) refused(why machine.Refusal) {
 	case machine.RefusedOver, machine.RefusedRevoked:
 		u.caller.loseSession("the cluster refuses a call")
 	case machine.RefusedForgottenID:
-		if s := u.caller.w.model.sessions[u.session]; !s.mayHaveForgotten(s.requests[u.requestID]) {
-			u.caller.w.failf("request: the result of %v was discarded too early", u)
-		}
 		u.caller.loseSession("the outcome of a call is unknown")
 	default:
 		u.caller.w.failf("outcome: %v gets refusal %d", u, why)
@@ -217,7 +214,7 @@ func (c *caller) settle(on core.Object, n int64) {
 
 // whyImpossible returns why an answer is impossible, or "" if it is possible.
 func (u *unaryCall) whyImpossible(r unaryReply) string {
-	logged, done := u.caller.w.model.results[u.logID()]
+	logged, done := u.caller.w.history.results[u.logID()]
 	notStored := u.request.opType == machine.OpMap && u.request.mapOp.Verb == table.Range
 	switch {
 	case done && !notStored && r.code != core.Done:
@@ -231,7 +228,7 @@ func (u *unaryCall) whyImpossible(r unaryReply) string {
 	case r.code == core.Busy && !u.request.mayBeBusy():
 		return "the call is willing to wait"
 	case r.code == core.NotFound && u.changedHold != nil && u.request.opType != machine.OpTransfer && !u.changedHold.endRequested &&
-		!u.changedHold.endsByChange && !u.caller.w.model.isTakenAway(u.changedHold):
+		!u.changedHold.endsByChange && !u.caller.w.history.isTakenAway(u.changedHold):
 		return "the hold that the call changes exists"
 	case r.code == core.TimedOut && !u.request.wait.FailFast && int64(u.caller.w.now-u.startedAt)*106/100 < u.request.wait.TimeLimit:
 		return "the time limit has not passed"
@@ -256,7 +253,7 @@ func (u *unaryCall) end() {
 		return
 	}
 	if u.isBelieved() {
-		u.caller.w.model.checkBelieved(u.caller.w, u)
+		u.caller.w.checkBelieved(u)
 	}
 	u.caller.w.tracef("caller %d ends %s", u.caller.id, u.requestID)
 	u.endRequested = true
@@ -269,7 +266,7 @@ func (u *unaryCall) sendEnd() {
 		return
 	}
 	call := &machine.Call{Session: u.session, Secret: u.secret, Request: u.requestID, Op: machine.Op{Type: machine.OpEnd}}
-	call.Op.Unused = u.state == stateWaiting && u.caller.w.usesVersion6()
+	call.Op.Unused = u.state == stateWaiting && u.caller.w.usesScheduling()
 	u.caller.send(call, func(r unaryReply) {
 		switch {
 		case !u.inCurrentSession() || u.state == stateOver:
@@ -284,7 +281,7 @@ func (u *unaryCall) sendEnd() {
 
 func (u *unaryCall) isBelieved() bool {
 	return u.state == stateHolding && !u.endRequested && !u.endsByChange && u.inCurrentSession() &&
-		u.caller.now() < u.caller.deadline && !u.caller.w.model.isTakenAway(u)
+		u.caller.now() < u.caller.deadline && !u.caller.w.history.isTakenAway(u)
 }
 
 func (u *unaryCall) excludesOthers() bool { return u.isBelieved() }
@@ -297,9 +294,10 @@ func (u *unaryCall) dropHold() {
 
 func (u *unaryCall) share(on core.Object) core.Arm { return armOn(u.arms, u.numPermits, on) }
 
-func (u *unaryCall) sessionID() core.SessionID { return u.session }
-
-func (u *unaryCall) logID() core.ID { return u.caller.w.model.keyOf(u.session, u.requestID) }
+// logID returns an ID with seq 0 if the log has not answered the call.
+func (u *unaryCall) logID() core.ID {
+	return core.ID{Session: u.session, Seq: u.caller.w.history.seqs[requestName{u.session, u.requestID}]}
+}
 
 func (u *unaryCall) permits() (int64, bool) { return u.numPermits, u.pendingChanges == 0 }
 
@@ -328,7 +326,7 @@ func (c *caller) reuseForgottenID() {
 			case r.code == core.Over && r.value == core.SessionRevoked:
 			case first != 0 && (r.code == core.Over || r.code == core.Done):
 				// A late message of the forgotten call arrived first, and took the request id.
-			case r.code == core.Revoked && c.w.model.isTakenAway(call): // rule A9
+			case r.code == core.Revoked && c.w.history.isTakenAway(call): // rule A9
 			default:
 				c.w.failf("request: %v should get the lock, and gets %v", call, r)
 			}
@@ -359,7 +357,7 @@ func (c *caller) endAndRepeat(name string, then func()) {
 		switch repeated.close(); {
 		case r.code == core.Over, r.refusal != 0:
 			then()
-		case r.code == core.Revoked && c.w.model.isTakenAway(repeated): // rule A9
+		case r.code == core.Revoked && c.w.history.isTakenAway(repeated): // rule A9
 		case r.code == core.Granted:
 			// A replaced leader that lags behind answers with the grant, which it applies only now. The
 			// model checks that the log has this grant.

@@ -11,6 +11,8 @@ import (
 
 	"coordd.dev/channel"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv/model"
 )
 
 // A world is one run of the simulation. Everything happens on one thread, in virtual time.
@@ -32,7 +34,9 @@ type world struct {
 	callers           []*caller
 	watcher           *watcher
 	objects           []*object
-	model             logModel
+	model             *model.Model
+	history           history
+	stepwise          *machine.Machine // applies each entry in parts; see checkSplit
 	coverage          *coverage
 	clusterWillBeLost bool                      // a backup was taken, and all nodes will be lost
 	processes         uint64                    // clients and callers that have started, also those that died since
@@ -70,10 +74,10 @@ func (w *world) start() {
 		}[r.IntN(4)])
 	}
 	w.objects = newObjects(w.Objects, w.Kinds, r)
-	if w.Version6 && w.Kinds.has(core.Channel) {
+	if w.Scheduling && w.Kinds.has(core.Channel) {
 		w.objects = append(w.objects, &object{on: channel.Named(deadLetterName), limit: 1 + r.Int64N(2)})
 	}
-	w.model.init()
+	w.model, w.history, w.stepwise = model.New(w.coverage.states), newHistory(), machine.New()
 	w.log.w = w
 	for i := range w.Nodes {
 		w.nodes = append(w.nodes, newNode(w, i))
@@ -163,7 +167,7 @@ func (w *world) heal() {
 		n.check()
 	}
 	if !w.runUntil(w.now+10*time.Second, w.watcher.caughtUp) && w.err == nil {
-		w.failf("liveness: the watcher stays at revision %d of %d", w.watcher.revision, w.model.revision)
+		w.failf("liveness: the watcher stays at revision %d of %d", w.watcher.revision, w.model.Revision)
 	}
 	w.watcher.check()
 	if w.err == nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"coordd.dev/channel"
@@ -71,11 +72,18 @@ func (m *Model) compareAnswers(e *Entry) error {
 	return cmp.Or(compareLines("results", results, wantResults, e), compareLines("events", events, wantEvents, e))
 }
 
+// compareLines returns an error that begins with the first line that differs.
 func compareLines(what string, got, want []string, e *Entry) error {
 	if slices.Equal(got, want) {
 		return nil
 	}
-	return fmt.Errorf("%s: they are\n%sshould be\n%safter the commands\n%s", what, lines(got), lines(want), FormatCommands(e.Commands))
+	i := 0
+	for i < min(len(got), len(want)) && got[i] == want[i] {
+		i++
+	}
+	first := func(all []string) string { return cmp.Or(strings.Join(all[i:min(i+1, len(all))], ""), "nothing") }
+	return fmt.Errorf("%s: got %s, want %s\nin\n%sinstead of\n%safter the commands\n%s",
+		what, first(got), first(want), lines(got), lines(want), FormatCommands(e.Commands))
 }
 
 func (m *Model) compareChanges(h machine.Handle) error {
@@ -87,7 +95,7 @@ func (m *Model) compareChanges(h machine.Handle) error {
 		case i >= len(want):
 			return fmt.Errorf("changes: %+v is unexpected", got[i])
 		case got[i] != want[i]:
-			return fmt.Errorf("changes: one is\n%+v\nshould be\n%+v", got[i], want[i])
+			return fmt.Errorf("changes: got %+v\nwant %+v", got[i], want[i])
 		}
 	}
 	if h.Revision() != m.Revision {
@@ -128,7 +136,7 @@ func (m *Model) CheckObject(h machine.Handle, on core.Object) error {
 	m.describeLimiter(&want, 0)
 	got := h.Traits(on)
 	if got.Tokens = roundTokens(got.Tokens); got != want.Properties {
-		return fmt.Errorf("object: %v has\n%+v\nshould have\n%+v", on, got, want.Properties)
+		return fmt.Errorf("object: %v has %+v\nwant %+v", on, got, want.Properties)
 	}
 	return nil
 }
@@ -157,7 +165,7 @@ func (m *Model) CheckJobs(h machine.Handle) error {
 	view := h.View(0)
 	for _, ch := range m.Channels {
 		if got, want := view.Queue(ch.On), m.summarize(ch); got != want {
-			return fmt.Errorf("jobs: the summary is\n%+v\nshould be\n%+v", got, want)
+			return fmt.Errorf("jobs: the summary is %+v\nwant %+v", got, want)
 		}
 		got, want := listInPages(view, ch.On, 1+int(m.index%4)), ch.jobs()
 		if len(got) != len(want) {
@@ -199,7 +207,7 @@ func (m *Model) compareJob(got *machine.Job, e *Element) error {
 	want.State = e.state()
 	switch c, w := e.holder, got.Worker; {
 	case !reflect.DeepEqual(got.Job, want):
-		return fmt.Errorf("jobs: one is\n%+v, dead %+v\nshould be\n%+v, dead %+v", got.Job, got.Dead, want, want.Dead)
+		return fmt.Errorf("jobs: got %+v, dead %+v\nwant %+v, dead %+v", got.Job, got.Dead, want, want.Dead)
 	case e.due != 0 && int64(got.DueIn) != e.due-m.Clock, e.since != 0 && got.Age.Milliseconds() != max(m.wallTime()-e.since, 0):
 		return fmt.Errorf("jobs: %+v has the wrong times for %+v", got, e)
 	case c != nil && (w.Session != c.Session.ID || w.Seq != c.Seq || w.Token != c.Token || w.Age != m.Clock-c.since):

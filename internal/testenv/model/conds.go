@@ -146,6 +146,7 @@ func (m *Model) cancelWait(c *Call, why string) {
 			m.reached["a Signal lost without waiters"]++
 			break
 		}
+		m.reached["a Signal passed on"]++
 		m.reached["a Signal passed on after "+why]++
 		for _, w := range q {
 			w.gotPassedSignal = w.gotPassedSignal || w.signal != ""

@@ -7,12 +7,12 @@
 //
 // After the machine has applied an entry, pass the entry to [Model.Check]. It applies the entry to the model and
 // compares the results, events and changes. Where the rules leave a choice between the arms of a select, the model
-// follows the machine. Check also reports a deadlock that was missed, a reported cycle that is none, a group that
-// misses its turn, and a timer that is late. The other Check methods cost more, and compare state that no event
+// follows the machine. Check also reports a deadlock that was missed, an incorrect deadlock cycle, a group that
+// misses its turn, and a late timer. The other Check methods cost more, and compare state that no event
 // reveals.
 //
 // Random ops rarely reach interesting states, so the model exports its state for tests to choose their ops from.
-// Tests must not modify it. The model also counts the states that it reaches, so that a test can require them.
+// Tests only read it. The model also counts the states that it reaches, so that a test can require them.
 //
 // The model knows the rules from core.OldestServed on, so a log must begin with an Upgrade. It does not know the
 // cleanup commands, or the limits that only large states reach.

@@ -11,39 +11,40 @@ import (
 
 // A Model is the state of the reference model. Use [New] to create one.
 type Model struct {
-	index       uint64
+	Version     uint64 // of the machine; 0 before the first Upgrade
 	Clock       int64
-	Token       core.Token
-	Ticket      int
-	Revision    uint64
-	Version     uint64 // of the machine
-	epoch       int64  // the wall-clock time at clock 0, in Unix milliseconds; 0 if unknown
-	cluster     string
+	Revision    uint64     // of the last change
+	Token       core.Token // the last one that was granted
+	Ticket      int        // the last one that a call or a reservation got
 	LastSession core.SessionID
-	opensAt     int64 // when sessions can open after a restore
 	Sessions    []*Session
 	Calls       []*Call
-	changes     []machine.Change // of this entry
 	Semaphores  map[core.Object]*Semaphore
-	maps        []*Map
-	events      []string
-	reached     map[string]int // interesting states, for coverage
-	latches
-	Channels   []*Channel
-	Limiters   map[core.Object]*Limiter
-	served     map[queueLevel]int // the highest round that was served
-	leftGroups []waiterGroup      // by a waiter, since the last grant
-	undecided  bool               // the rules allow several results, so the machine may have another one
-
-	quotaState
-	idle        map[core.Object]idleTimer
-	idleTimeout int64 // of the current op
+	Channels    []*Channel
+	Limiters    map[core.Object]*Limiter
 
 	// Backup is the model of the cluster whose snapshot the next RestoreFinish restores. The caller sets it to a Clone.
 	Backup *Model
 
-	numEnded int             // sessions in this entry
-	actual   []machine.Event // of the machine in this entry; they tell which of several ready arms it has chosen
+	cluster string
+	epoch   int64 // the wall-clock time at clock 0, in Unix milliseconds; 0 if unknown
+	opensAt int64 // when sessions can open after a restore
+	maps    []*Map
+	idle    map[core.Object]idleTimer
+	served  map[queueLevel]int // the highest round that was served
+	reached map[string]int     // interesting states, for coverage
+	latches
+	quotaState
+
+	// These fields describe the current entry.
+	index       uint64
+	actual      []machine.Event // the machine's events, which tell which of several ready arms it has chosen
+	events      []string        // the expected results and events, as text
+	changes     []machine.Change
+	numEnded    int           // sessions
+	leftGroups  []waiterGroup // by a waiter, since the last grant
+	idleTimeout int64         // of the current op
+	undecided   bool          // see ErrUndecided
 }
 
 // A Session is a session with or without a stream, or a key session.

@@ -52,6 +52,7 @@ func (m *Model) letGo(c *Call, how machine.Ending) {
 	if until > m.Clock {
 		m.reached[fmt.Sprintf("before the minimum time, ending %d", how)]++
 		m.reachedUnary(c.Session, "unary before the minimum time")
+		m.reachedIf(how != machine.EndReleased, "a session ended before the minimum time")
 		m.reachedIf(c.unused, "unused before the minimum time")
 	}
 	if how == machine.EndExpired || how == machine.EndReplaced || c.Session.revoked || c.recalledUntil != 0 {

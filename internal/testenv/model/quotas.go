@@ -12,7 +12,7 @@ import (
 )
 
 // This is the model of quotas (rules Q1 to Q7). It has no counters: every check recounts all usage.
-// Histories are too small to reach a default limit, so the model knows only configured ones.
+// Tests are too small to reach a default limit, so the model knows only configured ones.
 
 type quotaState struct {
 	quotas  map[quota.Client]quota.Quota
@@ -20,7 +20,7 @@ type quotaState struct {
 	refusal string       // the encoded limit that the current op last exceeded
 }
 
-// An Usage contains the usage of each client and of quota.Cluster.
+// A Usage contains the usage of each client and of quota.Cluster.
 type Usage map[quota.Client]quota.Amounts
 
 func (u Usage) add(c quota.Client, r quota.Resource, n int) {

@@ -8,7 +8,7 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// This is the model of the data in stored results (rule B10). Histories are too small to reach
+// This is the model of the data in stored results (rule B10). Tests are too small to reach
 // session.MaxDataBytes, so the model knows only the budget.
 
 func (u Usage) addResults(m *Model) {

@@ -130,6 +130,7 @@ func (m *Model) failAttempt(ch *Channel, e *Element, c *Call, why machine.Ending
 		}
 	case c.permanent || p.MaxAttempts != 0 && e.attempts >= p.MaxAttempts:
 		m.reached[fmt.Sprintf("given up, ending %d", why)]++
+		m.reachedIf(why != machine.EndReleased, "given up with its session")
 		dead := &core.DeadLetter{Channel: ch.On.Name, Attempts: e.attempts, Reason: reason}
 		if c.omitReason {
 			m.reached["a dead letter without its reason"]++
