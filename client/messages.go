@@ -58,7 +58,7 @@ func seqRanges(rs []clientsession.Range) []*coordv1.SeqRange {
 func answersFrom(answers []clientsession.Answer, outcomes []*coordv1.Outcome) []clientsession.Answer {
 	for _, o := range outcomes {
 		answers = append(answers, clientsession.Answer{
-			Seq: o.GetSeq(), Status: statusOf(o.GetCode()), Delegated: o.GetDelegated(), HasSlots: len(o.GetSlots()) > 0,
+			Seq: o.GetSeq(), Status: statusOf(o.GetCode()), Delegated: o.GetDelegated(),
 			DataBytes: len(o.GetData()), Body: o,
 		})
 	}

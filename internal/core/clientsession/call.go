@@ -24,7 +24,6 @@ type call struct {
 	ending       bool   // the user called End
 	granted      bool   // the cluster granted the call, possibly after the user had called End
 	used         bool   // the user received Granted and has not called EndUnused
-	hasSlots     bool   // the user has received the hold's slots
 	delegated    bool   // the cluster delegated the lock, so the user may keep the hold idle
 	recalled     bool   // the user has received Recalled
 	overOnServer bool   // the server reported that the hold has ended; an in-flight call may be the cause

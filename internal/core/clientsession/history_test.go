@@ -133,20 +133,19 @@ func (in *input) flag(key string) bool {
 	return false
 }
 
-// answers reads all remaining words as SEQ=STATUS. The status "granted+slots" is a grant with slots.
+// answers reads all remaining words as SEQ=STATUS.
 func (in *input) answers() []Answer {
 	var as []Answer
 	for _, w := range in.words {
 		seq, verdict, _ := strings.Cut(w, "=")
-		verdict, slots := strings.CutSuffix(verdict, "+slots")
-		as = append(as, Answer{Seq: in.parse(seq), Status: parse[Status](in.t, statuses(), verdict), HasSlots: slots, Body: "body" + seq})
+		as = append(as, Answer{Seq: in.parse(seq), Status: parse[Status](in.t, statuses(), verdict), Body: "body" + seq})
 	}
 	in.words = nil
 	return as
 }
 
 func statuses() []string {
-	return []string{"none", "granted", "done", "refused", "over", "ended", "recalled", "lost", "unknown", "withdrawn", "numbered"}
+	return []string{"none", "granted", "done", "refused", "over", "ended", "recalled", "lost", "unknown", "withdrawn"}
 }
 
 func reasons() []string {

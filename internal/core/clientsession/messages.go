@@ -31,7 +31,6 @@ const (
 	Lost                        // the hold is lost, or a change had no effect because its target hold was lost first
 	Unknown                     // the change may or may not have taken effect; final
 	Withdrawn                   // only in an Event: another call has requested a hold that was granted with Delegated
-	Numbered                    // only in an Event: a hold that was granted without slots has now received them
 )
 
 // A Reason explains why a session or hold was lost.
@@ -62,7 +61,6 @@ type Answer struct {
 	Seq       uint64
 	Status    Status
 	Delegated bool // for Granted
-	HasSlots  bool // for Granted: the body contains the permits' slots
 	DataBytes int  // for Done: the size of the data in the body
 	Body      any
 }

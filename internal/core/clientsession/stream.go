@@ -334,18 +334,13 @@ func isFinal(status Status) bool { return status == Done || status == NoResult |
 
 // receiveForHold handles a response to a call that was already granted. The server can send Granted
 // more than once, for example after an Attach. The repeated response is ignored unless it withdraws a
-// delegation (rule F3) or reports the hold's semaphore slots for the first time.
-//
-// If the server reports the slots more than once, only the first list is used. A later list could be
-// stale, because the user might already have started to release some of the slots.
+// delegation (rule F3). Its slots could be stale, because the user might already have started to release
+// some of them.
 func (s *Session) receiveForHold(c *call, a Answer) {
 	switch {
 	case a.Status == Granted && c.delegated && !a.Delegated:
 		c.delegated = false
 		s.events = append(s.events, Event{Call: c.id, Status: Withdrawn})
-	case a.Status == Granted && a.HasSlots && !c.hasSlots && !c.ending:
-		c.hasSlots = true
-		s.events = append(s.events, Event{Call: c.id, Status: Numbered, Body: a.Body})
 	case a.Status == Recalled:
 		s.recall(c, a.Body)
 	case a.Status == Lost:
@@ -395,7 +390,7 @@ func (s *Session) receiveForCall(c *call, a Answer) {
 func (s *Session) grant(c *call, a Answer) {
 	s.endHoldOf(c)
 	c.phase, c.delegated = held, a.Delegated
-	c.used, c.hasSlots = true, a.HasSlots
+	c.used = true
 	c.body, c.relockBody, c.hold, c.endsHold = nil, nil, nil, false
 	s.current.numHeld++
 	s.events = append(s.events, Event{Call: c.id, Status: Granted, Delegated: a.Delegated, Body: a.Body})
