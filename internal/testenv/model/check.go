@@ -162,6 +162,9 @@ func (m *Model) CheckUsage(h machine.Handle) error {
 // CheckJobs compares the summary and the jobs of each channel, which no event reveals. It learns the IDs of new jobs,
 // CheckJobs it must follow each entry if a later one might remove a job.
 func (m *Model) CheckJobs(h machine.Handle) error {
+	if len(m.Channels) == 0 {
+		return nil // a view is expensive
+	}
 	view := h.View(0)
 	for _, ch := range m.Channels {
 		if got, want := view.Queue(ch.On), m.summarize(ch); got != want {

@@ -53,15 +53,14 @@ func (m *Model) liveHolds(l *waitqueue.Lineage) (names []core.ID) {
 
 // stuckWaits returns all waits that can never proceed.
 func (m *Model) stuckWaits() map[*Call]bool {
-	set, promises := map[*Call]bool{}, 0
+	if !slices.ContainsFunc(m.Calls, func(c *Call) bool { return c.State == Parked && len(c.namedHolds) > 0 }) {
+		return nil
+	}
+	set := map[*Call]bool{}
 	for _, c := range m.Calls {
 		if c.State == Parked {
 			set[c] = true
-			promises += len(c.namedHolds)
 		}
-	}
-	if promises == 0 {
-		return nil
 	}
 	for {
 		n := len(set)
@@ -159,7 +158,7 @@ func (m *Model) refuseDeadlock(c *Call) bool {
 	if len(c.namedHolds) == 0 {
 		m.reached["deadlock by a wait without a lineage"]++
 	}
-	m.record("deadlock %v/%d %q of %d", c.Session.ID, c.Seq, c.Session.RequestID(c.Seq), n)
+	m.record("deadlock %d/%d %q of %d", c.Session.ID, c.Seq, c.Session.RequestID(c.Seq), n)
 	m.endRequestOf(c.Session, c.Seq, result{code: core.Deadlock})
 	return true
 }

@@ -39,7 +39,7 @@ func (m *Model) storedObjects() []core.Object {
 }
 
 func (m *Model) answerDescription(s *Session, seq core.Seq, code core.Code, arm int, d machine.Description) {
-	m.record("outcome %v/%d %q code %d arm %d: %+v", s.ID, seq, s.RequestID(seq), code, arm, d)
+	m.record("outcome %d/%d %q code %d arm %d: %+v", s.ID, seq, s.RequestID(seq), code, arm, d)
 	m.endRequestOf(s, seq, result{code: code})
 }
 

@@ -51,6 +51,9 @@ func (m *Model) expiries() map[core.Object]int64 {
 }
 
 func (m *Model) expireObjects() {
+	if len(m.idle)+len(m.doneOnces) == 0 {
+		return
+	}
 	at, nobody := m.expiries(), &Session{}
 	byTime := func(a, b core.Object) int { return cmp.Or(cmp.Compare(at[a], at[b]), a.Compare(b)) }
 	for _, on := range slices.SortedFunc(maps.Keys(at), byTime) {

@@ -325,8 +325,13 @@ func (m *Model) changeNoKey(op *keyop.Op, keys []keyop.Key) {
 }
 
 // KeySessions returns the live key sessions.
-func (m *Model) KeySessions() []*Session {
-	return slices.DeleteFunc(slices.Clone(m.Sessions), func(s *Session) bool { return s.Key == nil || s.HasEnded })
+func (m *Model) KeySessions() (all []*Session) {
+	for _, s := range m.Sessions {
+		if s.Key != nil && !s.HasEnded {
+			all = append(all, s)
+		}
+	}
+	return all
 }
 
 // grantKey begins the time in which the client of a place must come for its lock.

@@ -204,11 +204,11 @@ func (m *Model) answerResult(s *Session, seq core.Seq, r result) {
 }
 
 func (r *result) text(s *Session, seq core.Seq) string {
-	return fmt.Sprintf("outcome %v/%d %q code %d value %d arm %d data %q", s.ID, seq, s.RequestID(seq), r.code, r.value, r.arm, r.data)
+	return fmt.Sprintf("outcome %d/%d %q code %d value %d arm %d data %q", s.ID, seq, s.RequestID(seq), r.code, r.value, r.arm, r.data)
 }
 
 func (m *Model) recordGrant(c *Call, waited string) {
-	m.record("granted %v/%d %q token %d delegated %v arm %d waited %q %s slots %v",
+	m.record("granted %d/%d %q token %d delegated %v arm %d waited %q %s slots %v",
 		c.Session.ID, c.Seq, c.Session.RequestID(c.Seq), c.Token, c.Arms[0].Delegated || c.Arms[0].Notify, c.arm, waited, m.elementText(c), c.SlotRanges(c.Arms...))
 }
 
@@ -274,7 +274,7 @@ func (m *Model) apply(index uint64, increment int64, commands []machine.Command)
 	m.expireUsedIDs()
 	m.reachedIf(m.numEnded > 1, "two sessions ended in one entry")
 	for c := range m.stuckWaits() {
-		m.record("%v/%d waits, but can never proceed", c.Session.ID, c.Seq)
+		m.record("%d/%d waits, but can never proceed", c.Session.ID, c.Seq)
 	}
 }
 

@@ -38,16 +38,16 @@ func (m *Model) endSession(s *Session, how machine.Ending) {
 	s.isForgotten = how == machine.EndLeft && m.lastDelay(s) == 0
 	s.requests, s.ended = nil, nil
 	m.numEnded++
-	m.record("ended %v revoked %v", s.ID, s.revoked)
+	m.record("ended %d revoked %v", s.ID, s.revoked)
 }
 
 func (m *Model) revoke(r *machine.Revoke) {
 	s := m.Session(r.Session)
 	if s == nil || s.HasEnded {
-		m.record("revoke %v not found", r.Session)
+		m.record("revoke %d not found", r.Session)
 		return
 	}
-	m.record("revoke %v done", r.Session)
+	m.record("revoke %d done", r.Session)
 	if r.Now || s.Key != nil && s.Key.Place {
 		m.endSession(s, machine.EndRevoked)
 		return
@@ -108,7 +108,7 @@ func (m *Model) attach(a *machine.Attach) {
 			c.State = Closed
 		}
 	}
-	m.record("attached %v to %d/%d last %d replaced %d gone %v []", s.ID, a.Instance, a.Epoch, s.Last, 0, false)
+	m.record("attached %d to %d/%d last %d replaced %d gone %v []", s.ID, a.Instance, a.Epoch, s.Last, 0, false)
 	for seq := core.Seq(1); seq <= s.Last; seq++ {
 		if listed(a.Wanted, seq) {
 			m.answerRetry(s, seq)
@@ -152,7 +152,7 @@ func (m *Model) openSession(a *machine.Attach) {
 		Epoch: a.Epoch, TTL: a.TTL, RenewedAt: m.Clock, metadata: a.Metadata, client: a.Client,
 	}
 	m.Sessions = append(m.Sessions, s)
-	m.record("attached %v to %d/%d last %d replaced %d gone %v %v", s.ID, a.Instance, a.Epoch, 0, last, gone, left)
+	m.record("attached %d to %d/%d last %d replaced %d gone %v %v", s.ID, a.Instance, a.Epoch, 0, last, gone, left)
 }
 
 // replaceSession ends a session, and returns the outcomes of the wanted calls.
@@ -214,7 +214,7 @@ func (m *Model) answerRetry(s *Session, seq core.Seq) {
 }
 
 func (m *Model) applyFrame(f *machine.Frame) {
-	cut := func(r machine.Refusal) { m.record("cut %v epoch %d: %d", f.Session, f.Epoch, r) }
+	cut := func(r machine.Refusal) { m.record("cut %d epoch %d: %d", f.Session, f.Epoch, r) }
 	s := m.Session(f.Session)
 	switch {
 	case s == nil || s.HasEnded && !s.revoked:

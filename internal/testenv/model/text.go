@@ -24,10 +24,10 @@ func formatResult(c machine.Command, r any) (out []string) {
 	switch c := c.(type) {
 	case *machine.Renew:
 		for i, a := range r.([]machine.Renewal) {
-			out = append(out, fmt.Sprintf("renew %v %s", c.Sessions[i], [...]string{"", "ok", "over", "revoked"}[a]))
+			out = append(out, fmt.Sprintf("renew %d %s", c.Sessions[i], [...]string{"", "ok", "over", "revoked"}[a]))
 		}
 	case *machine.Revoke:
-		out = append(out, fmt.Sprintf("revoke %v %s", c.Session, map[core.Code]string{
+		out = append(out, fmt.Sprintf("revoke %d %s", c.Session, map[core.Code]string{
 			core.Done: "done", core.NotFound: "not found",
 		}[r.(core.Code)]))
 	case *machine.RevokeHold:
@@ -117,17 +117,17 @@ func formatEvent(e machine.Event) string {
 		for _, o := range e.Replaced {
 			left = append(left, fmt.Sprintf("%d:%d:%d:%d:%q", o.Seq, o.Code, o.Value, o.ArmIndex, o.Data))
 		}
-		return fmt.Sprintf("attached %v to %d/%d last %d replaced %d gone %v %v",
+		return fmt.Sprintf("attached %d to %d/%d last %d replaced %d gone %v %v",
 			e.Session, e.Instance, e.Epoch, e.Last, e.ReplacedLast, e.ReplacedGone, left)
 	case machine.EventRefused:
 		return fmt.Sprintf("refused %d/%d: %d", e.Instance, e.Epoch, e.Refusal)
 	case machine.EventCut:
-		return fmt.Sprintf("cut %v epoch %d: %d", e.Session, e.Epoch, e.Refusal)
+		return fmt.Sprintf("cut %d epoch %d: %d", e.Session, e.Epoch, e.Refusal)
 	case machine.EventEnded:
-		return fmt.Sprintf("ended %v revoked %v", e.Session, e.Refusal == machine.RefusedRevoked)
+		return fmt.Sprintf("ended %d revoked %v", e.Session, e.Refusal == machine.RefusedRevoked)
 	default:
 	}
-	call := fmt.Sprintf("%v/%d %q", e.Session, e.Seq, e.Request)
+	call := fmt.Sprintf("%d/%d %q", e.Session, e.Seq, e.Request)
 	switch {
 	case e.Code == core.Granted:
 		return fmt.Sprintf("granted %s token %d delegated %v arm %d waited %q %s slots %v", call, e.Token, e.Delegated, e.Arm, e.WaitedFor,

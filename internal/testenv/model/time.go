@@ -22,16 +22,16 @@ func (m *Model) renew(id core.SessionID, before int64) {
 	s := m.Session(id)
 	switch {
 	case s == nil || s.HasEnded || s.Key != nil || s.RenewedAt+s.TTL <= before:
-		m.record("renew %v over", id)
+		m.record("renew %d over", id)
 	case s.revoked:
-		m.record("renew %v revoked", id)
+		m.record("renew %d revoked", id)
 	case slices.ContainsFunc(m.recalledCalls(s), func(c *Call) bool { return c.recalledUntil <= m.Clock }):
 		m.reached["recall overdue"]++
-		m.record("renew %v revoked", id)
+		m.record("renew %d revoked", id)
 		s.revoked = true
 		m.recallHolds(s)
 	default:
-		m.record("renew %v ok", id)
+		m.record("renew %d ok", id)
 		s.RenewedAt = m.Clock
 	}
 }
