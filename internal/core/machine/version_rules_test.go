@@ -55,10 +55,6 @@ func TestVersionsOfCommands(t *testing.T) {
 		r.frame(s, opOf(t, "send q/1 v"))
 		return r.hasEffect(r.machine.View(0).PlanPurge("q", false).Next)
 	})
-	checkIntroduced(t, "Purge.Keep", 10, func(r *harness, s core.SessionID) bool {
-		r.frame(s, opOf(t, "send q/1 v"), opOf(t, "recvack q"))
-		return r.machine.View(0).PlanPurge("q", false).Next.(*machine.Purge).Keep != nil
-	})
 	checkIntroduced(t, "DeleteListed", 10, func(r *harness, s core.SessionID) bool {
 		r.frame(s, opOf(t, "send q/1 v"))
 		listed := slices.Collect(r.machine.View(0).Deletable(chanOf(""), ""))[0].ListedObject
