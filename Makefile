@@ -98,7 +98,7 @@ client-module: export CLIENT_MODULE_DIR := $(value DIR)
 client-module: ## write a Go module with only the client, and few requirements, to DIR=/path/to/coordd-client
 	@$(SOLO) run $(BUILDVCS) -ldflags '$(LDFLAGS)' ./cmd/internal/clientmodule "$$CLIENT_MODULE_DIR"
 
-GENERATORS := tool-buf tool-protoc-gen-go tool-protoc-gen-go-grpc
+GENERATORS := tool-buf tool-protoc-gen-go tool-protoc-gen-go-grpc tool-protoc-gen-go-vtproto
 
 generate: $(GENERATORS) ## generate the Go code of the protocol, the synchronous Python client and docs/settings.md
 	cd api && ../bin/tools/buf generate

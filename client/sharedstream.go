@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/multistream"
@@ -168,7 +167,7 @@ func (s sharedStream) monitor() *streamMonitor { return &s.shared.streamMonitor 
 func (s sharedStream) leave() { s.stream.Close(status.FromContextError(context.Canceled).Err()) }
 
 func (s sharedStream) Send(request *coordv1.AttachRequest) error {
-	message, err := proto.Marshal(request)
+	message, err := request.MarshalVT()
 	if err != nil {
 		return fmt.Errorf("encode a frame: %w", err)
 	}
@@ -181,7 +180,7 @@ func (s sharedStream) Recv() (*coordv1.AttachResponse, error) {
 		return nil, err
 	}
 	response := new(coordv1.AttachResponse)
-	if err := proto.Unmarshal(message, response); err != nil {
+	if err := response.UnmarshalVT(message); err != nil {
 		return nil, fmt.Errorf("decode a response: %w", err)
 	}
 	return response, nil

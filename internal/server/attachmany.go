@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/rpc/multistream"
@@ -95,7 +94,7 @@ func (a attachStream) Context() context.Context { return a.ctx }
 
 // SendMsg implements grpc.ServerStream.
 func (a attachStream) SendMsg(response any) error {
-	message, err := proto.Marshal(response.(*coordv1.AttachResponse))
+	message, err := response.(*coordv1.AttachResponse).MarshalVT()
 	if err != nil {
 		return status.Errorf(codes.Internal, "encode response: %v", err)
 	}
@@ -108,11 +107,7 @@ func (a attachStream) RecvMsg(request any) error {
 	if err != nil {
 		return err
 	}
-	frame := request.(*coordv1.AttachRequest)
-	if message, err = protocol.ClipLists(message, frame); err == nil {
-		err = proto.Unmarshal(message, frame)
-	}
-	if err != nil {
+	if err := protocol.DecodeFrame(message, request.(*coordv1.AttachRequest)); err != nil {
 		return status.Errorf(codes.Internal, "decode frame: %v", err) // as gRPC does
 	}
 	return nil

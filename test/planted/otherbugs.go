@@ -77,6 +77,9 @@ func serverBugs() []bug {
 		{"replaced-halfway", "the replacement of a member is never finished if the leader changes halfway", tests + "TestMemberReplacedHalfway", []edit{{
 			dir + "membership/reconciler.go", "	case m.Address != AddressOf(m) && isTaken(members, AddressOf(m)):", "	case m.Address != AddressOf(m) && len(members) == 0:",
 		}}},
+		{"invalid-text", "a note that is not UTF-8 reaches the state", "internal/server/protocol TestDecodeFrameChecksEachString", []edit{{
+			dir + "protocol/decode.go", "utf8.ValidString(w.GetNote()) && ", "",
+		}}},
 		{"old-copy", "a node votes although its data are an old copy", "internal/node/peer TestOldCopy", []edit{{
 			"internal/node/peer/lastseen.go", "	case lastSeen <= lastIndex:", "	case lastSeen <= lastIndex, lastIndex > 0:",
 		}}},

@@ -4415,9 +4415,9 @@ type Attached struct {
 	ReplacedGone bool       `protobuf:"varint,5,opt,name=replaced_gone,json=replacedGone,proto3" json:"replaced_gone,omitempty"`
 	// The responding node, for display.
 	Node string `protobuf:"bytes,6,opt,name=node,proto3" json:"node,omitempty"`
-	// The cluster's state machine version, or 0 if the node does not report it.
+	// The cluster's state machine version.
 	Version uint64 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
-	// True if the stream accepts RenewFrame.
+	// Always true: the stream accepts RenewFrame.
 	Renews        bool `protobuf:"varint,8,opt,name=renews,proto3" json:"renews,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -13,11 +13,12 @@ import (
 // lightModules are the modules that a program gets when it imports the client, the fence or the API. Each of
 // them is a burden for every user, so a new one needs a good reason.
 var lightModules = []string{
-	"github.com/cenkalti/backoff/v5", // pauses between attempts to connect
-	"github.com/cespare/xxhash/v2",   // otel: hashes attributes
-	"github.com/go-logr/logr",        // otel: its own log
-	"github.com/go-logr/stdr",        // otel: the default output of that log
-	"go.opentelemetry.io/auto/sdk",   // otel: lets an agent trace a program that has no SDK
+	"github.com/cenkalti/backoff/v5",    // pauses between attempts to connect
+	"github.com/cespare/xxhash/v2",      // otel: hashes attributes
+	"github.com/go-logr/logr",           // otel: its own log
+	"github.com/go-logr/stdr",           // otel: the default output of that log
+	"github.com/planetscale/vtprotobuf", // helpers of the generated codec; grpc requires the same version
+	"go.opentelemetry.io/auto/sdk",      // otel: lets an agent trace a program that has no SDK
 	"go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc", // spans and durations of the calls
 	"go.opentelemetry.io/otel",                  // the API: traces go from the program through the cluster
 	"go.opentelemetry.io/otel/log",              // otel: only types
