@@ -49,7 +49,7 @@ func recordAll(t *testing.T) metricdata.ResourceMetrics {
 	NewLog(nil, mp).RecordCommit(Entry{})
 	s := NewServer(nil, mp, func() Gauges { return Gauges{Quotas: []Quota{{}}, Queues: &Queues{Worst: []Queue{{}}}} })
 	s.SetLeading(true)
-	s.RecordWait(core.Lock, Exclusive, Granted, 0)
+	s.RecordWait(core.Lock, Exclusive, 0)
 	s.RecordHold(core.Lock, Exclusive, Released, 0)
 	s.RecordApply(0)
 	NewRedis(mp).RecordCommand(RedisCommandNamed("set"), RedisOK, 0)
@@ -119,7 +119,7 @@ func TestDocumentedAttributes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for key, want := range map[attribute.Key][]string{
-		keyKind: names(numKinds), keyMode: names(modes), keyOutcome: names(outcomes), keyEnd: names(ends),
+		keyKind: names(numKinds), keyMode: names(modes), keyOutcome: {"granted"}, keyEnd: names(ends),
 		keyLimit: names(limits), keyPort: names(ports), keyCommand: names(redisCommands), keyResult: names(redisResults),
 		keyFile: names(files),
 	} {

@@ -253,9 +253,9 @@ func (s *Server) RecordExpired(sessions int) {
 }
 
 // RecordWait records the end of a wait, if this node is the leader.
-func (s *Server) RecordWait(k core.Kind, m Mode, o Outcome, d time.Duration) {
+func (s *Server) RecordWait(k core.Kind, m Mode, d time.Duration) {
 	if s.Leading() {
-		attributes := s.attributes.waits[index(k, numKinds)][index(m, modes)][index(o, outcomes)]
+		attributes := s.attributes.waits[index(k, numKinds)][index(m, modes)]
 		s.wait.Record(context.Background(), d.Seconds(), attributes...)
 	}
 }
@@ -322,17 +322,6 @@ const (
 
 func (m Mode) String() string { return nameOf(uint8(m), "exclusive", "shared") }
 
-// An Outcome describes how a wait ended.
-type Outcome uint8
-
-// Outcomes.
-const (
-	Granted Outcome = iota + 1
-	outcomes
-)
-
-func (o Outcome) String() string { return nameOf(uint8(o), "granted") }
-
 // An End describes how a hold ended.
 type End uint8
 
@@ -369,16 +358,14 @@ const numKinds = core.Kind(core.NumKinds + 1)
 // attributes holds the precomputed attribute set for each combination of values, because creating a set takes
 // longer than recording a value.
 type attributes struct {
-	waits [numKinds][modes][outcomes][]metric.RecordOption
+	waits [numKinds][modes][]metric.RecordOption
 	holds [numKinds][modes][ends][]metric.RecordOption
 }
 
 func newAttributes() (a attributes) {
 	for k := range numKinds {
 		for m := range modes {
-			for o := range outcomes {
-				a.waits[k][m][o] = newOptions(k, m, keyOutcome.String(o.String()))
-			}
+			a.waits[k][m] = newOptions(k, m, keyOutcome.String("granted")) // only such waits are recorded
 			for e := range ends {
 				a.holds[k][m][e] = newOptions(k, m, keyEnd.String(e.String()))
 			}

@@ -92,8 +92,8 @@ func TestServerMetrics(t *testing.T) {
 	mp := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
 	s := NewServer(nil, mp, func() Gauges { return Gauges{Sessions: 1, Holds: 2, Waiters: 3, Streams: 4} })
 	record := func() {
-		s.RecordWait(core.Lock, Exclusive, Granted, time.Second)
-		s.RecordWait(core.Semaphore, Shared, Outcome(200), 0)
+		s.RecordWait(core.Lock, Exclusive, time.Second)
+		s.RecordWait(core.Semaphore, Shared, 0)
 		s.RecordHold(core.Lock, Shared, Revoked, time.Hour)
 		s.RecordExpired(5)
 		s.RecordLeaderChange()
@@ -126,7 +126,7 @@ func TestServerMetrics(t *testing.T) {
 		}
 	}
 	slices.Sort(series)
-	want := []string{"coord.kind=lock coord.mode=exclusive coord.outcome=granted", "coord.kind=semaphore coord.mode=shared coord.outcome=other"}
+	want := []string{"coord.kind=lock coord.mode=exclusive coord.outcome=granted", "coord.kind=semaphore coord.mode=shared coord.outcome=granted"}
 	if !slices.Equal(series, want) {
 		t.Errorf("series of coord.lock.wait.duration are %q, want %q", series, want)
 	}
@@ -164,7 +164,7 @@ func TestRecordingDoesNotAllocate(t *testing.T) {
 	s := NewServer(noop.NewTracerProvider(), mp, func() Gauges { return Gauges{} })
 	s.SetLeading(true)
 	if n := testing.AllocsPerRun(100, func() {
-		s.RecordWait(core.Lock, Exclusive, Granted, time.Second)
+		s.RecordWait(core.Lock, Exclusive, time.Second)
 		s.RecordHold(core.Lock, Exclusive, Released, time.Second)
 		s.TraceApply(trace.SpanContext{}, 1, time.Time{}, time.Time{})
 	}); n != 0 {
@@ -178,7 +178,7 @@ func BenchmarkRecordWait(b *testing.B) {
 	s.SetLeading(true)
 	b.ReportAllocs()
 	for b.Loop() {
-		s.RecordWait(core.Lock, Exclusive, Granted, time.Millisecond)
+		s.RecordWait(core.Lock, Exclusive, time.Millisecond)
 	}
 }
 
