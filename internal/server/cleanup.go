@@ -25,7 +25,7 @@ type cleanup struct {
 	detail string // for the audit log
 	token  string
 
-	plan func(machine.View) machine.Plan
+	plan func(machine.View) machine.StepResult
 
 	// fits reports whether the command in a page token matches the request. This check is needed because permissions
 	// are checked against the request, not against the token.
@@ -57,7 +57,7 @@ func (s *usageService) RevokeSessions(ctx context.Context, req *coordv1.RevokeSe
 	}
 	progress, err := s.cleanUp(ctx, cleanup{
 		action: action, token: req.GetPageToken(), detail: fmt.Sprintf("client=%q now=%t ", client, req.GetNow()),
-		plan: func(v machine.View) machine.Plan { return v.PlanRevoke(client, req.GetNow()) },
+		plan: func(v machine.View) machine.StepResult { return v.PlanRevoke(client, req.GetNow()) },
 		fits: func(c machine.Command) bool {
 			step, ok := c.(*machine.RevokeSessions)
 			return ok && step.Client == client && step.Now == req.GetNow()
@@ -74,7 +74,7 @@ func (s *usageService) PurgeChannel(ctx context.Context, req *coordv1.PurgeChann
 	}
 	progress, err := s.cleanUp(ctx, cleanup{
 		action: action, token: req.GetPageToken(), detail: fmt.Sprintf("only_delayed=%t ", req.GetOnlyDelayed()),
-		plan: func(v machine.View) machine.Plan { return v.PlanPurge(req.GetName(), req.GetOnlyDelayed()) },
+		plan: func(v machine.View) machine.StepResult { return v.PlanPurge(req.GetName(), req.GetOnlyDelayed()) },
 		fits: func(c machine.Command) bool {
 			step, ok := c.(*machine.Purge)
 			return ok && step.Name == req.GetName() && step.OnlyDelayed == req.GetOnlyDelayed()
@@ -87,7 +87,7 @@ func (s *usageService) PurgeChannel(ctx context.Context, req *coordv1.PurgeChann
 func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.CleanupProgress, error) {
 	if c.token == "" {
 		admission.SetDetail(ctx, c.detail+"preview")
-		var plan machine.Plan
+		var plan machine.StepResult
 		err := s.scan(ctx, func() { plan = c.plan(s.cfg.Replica.View(false)) })
 		return progressOf(plan), err
 	}
@@ -98,7 +98,7 @@ func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.Cleanup
 	}
 	done, err := s.takeSteps(ctx, c.action, step)
 	admission.SetDetail(ctx, fmt.Sprintf("%sremoved=%d left=%d", c.detail, done.Removed, done.Left))
-	return progressOf(machine.Plan{StepResult: done}), err
+	return progressOf(done), err
 }
 
 func wrongPageToken(action string) error {
@@ -123,8 +123,8 @@ func (s *usageService) takeSteps(ctx context.Context, action string, first machi
 	}
 }
 
-func progressOf(p machine.Plan) *coordv1.CleanupProgress {
-	out := &coordv1.CleanupProgress{Removed: p.Removed, Left: p.Left, Examples: p.Examples}
+func progressOf(p machine.StepResult) *coordv1.CleanupProgress {
+	out := &coordv1.CleanupProgress{Removed: p.Removed, Left: p.Left}
 	if p.Next != nil {
 		out.NextPageToken = base64.RawURLEncoding.EncodeToString(machine.AppendCommand(nil, p.Next))
 	}

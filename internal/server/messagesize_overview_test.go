@@ -115,6 +115,6 @@ func addLargestUsage(tb testing.TB, to map[string][]proto.Message) {
 	to["UsageService.GetUsage"] = []proto.Message{report}
 	to["UsageService.ListDeadLetters"] = []proto.Message{&coordv1.ListDeadLettersResponse{Letters: slices.Repeat([]*coordv1.DeadLetterContent{letter}, pageDefault)}}
 	for _, method := range []string{"DeleteObjects", "RevokeSessions", "PurgeChannel"} {
-		to["UsageService."+method] = []proto.Message{progressOf(machine.Plan{Examples: slices.Repeat([]string{longName(0)}, 10)})}
+		to["UsageService."+method] = []proto.Message{&coordv1.CleanupProgress{Examples: slices.Repeat([]string{longName(0)}, machine.PlanExamples)}}
 	}
 }

@@ -15,7 +15,7 @@ func limitBugs() []bug {
 		{"delete-empties-channel", "a bulk deletion empties a channel in steps, and can leave it partly emptied", "internal/server TestChannelIsDeletedAtomically", []edit{{
 			"internal/server/cleanup.go", "	return s.continueDeletion(", `	if kind == core.Channel {
 		r, err := s.takeSteps(ctx, action, &machine.DeleteObjects{From: core.Object{Kind: kind, Name: prefix}, Prefix: prefix})
-		return &coordv1.DeleteObjectsResponse{Progress: progressOf(machine.Plan{StepResult: r})}, err
+		return &coordv1.DeleteObjectsResponse{Progress: progressOf(r)}, err
 	}
 	return s.continueDeletion(`,
 		}}},

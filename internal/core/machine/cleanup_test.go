@@ -11,7 +11,7 @@ import (
 )
 
 // cleanUp takes all steps of a plan, which must remove and leave as much as given. No step may remove many things.
-func (r *harness) cleanUp(p machine.Plan, removed, left int64) (steps int) {
+func (r *harness) cleanUp(p machine.StepResult, removed, left int64) (steps int) {
 	r.tb.Helper()
 	var sum int64
 	for next := p.Next; next != nil; steps++ {
@@ -35,8 +35,8 @@ func TestDeleteObjects(t *testing.T) {
 	}
 	r.frame(a, permitsOp("a/held", 1, 1), resizeTo(object(core.Semaphore, "a"), 1), resizeTo(object(core.Semaphore, "b/"), 1))
 	r.frame(a, chanOp(recvArm("a/awaited", 1)), chanOp(sendArm("a/worked", "x", 2)), chanOp(sendArm("a/worked", "x", 2)), chanOp(ackArm("a/worked", 2)))
-	plan := func(kind core.Kind, removed, left int64) machine.Plan { // as release 0.3.0 made it
-		return machine.Plan{StepResult: machine.StepResult{Removed: removed, Left: left, Next: &machine.DeleteObjects{From: object(kind, "a/"), Prefix: "a/"}}}
+	plan := func(kind core.Kind, removed, left int64) machine.StepResult { // as release 0.3.0 made it
+		return machine.StepResult{Removed: removed, Left: left, Next: &machine.DeleteObjects{From: object(kind, "a/"), Prefix: "a/"}}
 	}
 	r.cleanUp(plan(core.Semaphore, 600, 1), 600, 1)
 	r.wantUsed(teamA, quota.Semaphores, 3)

@@ -81,8 +81,8 @@ type View interface {
 	Jobs(on core.Object, from channel.Cursor) iter.Seq[Job]
 	Letters(of core.Object) iter.Seq[channel.Letter]
 	Deletable(from core.Object, prefix string) iter.Seq[Deletable]
-	PlanRevoke(c quota.Client, now bool) (p Plan)
-	PlanPurge(name string, onlyDelayed bool) (p Plan)
+	PlanRevoke(c quota.Client, now bool) (p StepResult)
+	PlanPurge(name string, onlyDelayed bool) (p StepResult)
 }
 
 // NewHandle is like [New] but returns a Handle.
