@@ -15,9 +15,6 @@ const (
 	// blocks until its element fits.
 	MinSizeLimit = 64 << 20
 
-	// MaxChannels is the default limit on the number of channels per client.
-	MaxChannels = quota.CountShare
-
 	// MaxStored is the default limit on the total size of one client's elements, in bytes. Each
 	// element is charged its length plus Overhead, so even empty elements count against the limit.
 	//

@@ -9,17 +9,9 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// These limits are constants rather than flags, because every node must enforce the same values.
-const (
-	// MaxLimiters and MaxReservations are the default limits on the number of limiters and
-	// reservations per client.
-	MaxLimiters     = quota.CountShare
-	MaxReservations = quota.CountShare
-
-	// IdleTime is how long an unused limiter is kept after its bucket fills up. Limiters configured
-	// with Set are kept indefinitely.
-	IdleTime = time.Minute
-)
+// IdleTime is how long an unused limiter is kept after its bucket fills up. Limiters configured
+// with Set are kept indefinitely.
+const IdleTime = time.Minute
 
 // A Table stores all the limiters in a cluster. Use [NewTable] to create one.
 type Table struct {

@@ -289,18 +289,18 @@ func TestMaxHeld(t *testing.T) {
 	}
 }
 
-func TestMaxSemaphores(t *testing.T) {
+func TestSemaphoreQuota(t *testing.T) {
 	if testing.Short() {
 		t.Skip("creates a million semaphores")
 	}
 	tab := lock.NewTable()
-	for n := range lock.MaxSemaphores {
+	for n := range quota.CountShare {
 		tab.Resize(semaphore(fmt.Sprint(n)), 1)
 	}
-	if code, n := tab.Admit(permits("x", 1, 1)); code != core.Limit || n != lock.MaxSemaphores {
+	if code, n := tab.Admit(permits("x", 1, 1)); code != core.Limit || n != quota.CountShare {
 		t.Errorf("Admit of a new semaphore returned code %d, value %d", code, n)
 	}
-	if code, n := tab.Resize(semaphore("x"), 1); code != core.Limit || n != lock.MaxSemaphores {
+	if code, n := tab.Resize(semaphore("x"), 1); code != core.Limit || n != quota.CountShare {
 		t.Errorf("Resize of a new semaphore returned code %d, value %d", code, n)
 	}
 	if code, _ := tab.Admit(permits("7", 1, 1)); code != 0 {

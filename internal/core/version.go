@@ -14,29 +14,25 @@ const (
 const (
 	FirstVersion = 1 // used until the first Upgrade
 
-	VersionOfOpRefuse    = 2 // adds OpRefuse
-	VersionOfCheckpoints = 2 // adds Checkpoint and HashReport
-	VersionOfRestores    = 2 // adds the commands that restore a backup
+	// Version 2 adds OpRefuse, Checkpoint, HashReport and the commands that restore a backup.
 
 	VersionOfNumbers = 3 // derives session IDs and revisions after a restore from the time of the restore
 
-	VersionOfSkipRestoreWait = 4 // adds SkipRestoreWait
-	VersionOfWallTime        = 4 // adds WallTime
-	VersionOfChannels        = 4 // adds channel resizing, and moves repeatedly returned elements to the back
-	VersionOfEmptyKeys       = 4 // allows the empty string as a map key
-	VersionOfAnyLimit        = 4 // accepts any limit for a semaphore after a resize
-	VersionOfSources         = 4 // records the clusters that the state was restored from
-	VersionOfReplaced        = 4 // limits stored results so that they fit in the response to an Attach that replaces a session
+	VersionOfChannels  = 4 // adds channel resizing, and moves repeatedly returned elements to the back
+	VersionOfEmptyKeys = 4 // allows the empty string as a map key
+	VersionOfAnyLimit  = 4 // accepts any limit for a semaphore after a resize
+	VersionOfSources   = 4 // records the clusters that the state was restored from
+	VersionOfReplaced  = 4 // limits stored results so that they fit in the response to an Attach that replaces a session
+	// Version 4 also adds SkipRestoreWait and WallTime.
 
-	VersionOfDelegation = 5 // adds delegated arms
+	// Version 5 adds delegated arms.
 
 	VersionOfLimiters   = 6 // adds rate limiters
 	VersionOfSlots      = 6 // numbers semaphore permits
 	VersionOfGroups     = 6 // adds groups of waiters that take turns
-	VersionOfMinHold    = 6 // adds minimum hold times
 	VersionOfOnceExpiry = 6 // adds once results that expire
-	VersionOfDelays     = 6 // adds delayed channel elements
-	VersionOfRetries    = 6 // adds retry policies, dead letters and unused deliveries
+	// Version 6 also adds minimum hold times, delayed channel elements, retry policies, dead letters and unused
+	// deliveries.
 
 	VersionOfKeys = 7 // adds Redis keys: OpKey and EndPlaces
 

@@ -251,7 +251,7 @@ func (m *Machine) checkStaged() error {
 		next++
 		size += int64(len(p))
 	}
-	if size != m.staged.size || !CanRestore(m.version, size) || size > 0 && m.staged.id == "" {
+	if size != m.staged.size || !canRestore(m.version, size) || size > 0 && m.staged.id == "" {
 		return fmt.Errorf("restore %[2]q has %[1]d staged bytes, counted as %[3]d", size, m.staged.id, m.staged.size)
 	}
 	return nil

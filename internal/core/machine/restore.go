@@ -174,8 +174,8 @@ func (r *pieceReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// CanRestore reports whether the given state machine version accepts a snapshot of size bytes.
-func CanRestore(version uint64, size int64) bool {
+// canRestore reports whether the given state machine version accepts a snapshot of size bytes.
+func canRestore(version uint64, size int64) bool {
 	return version >= core.VersionOfLargeRestores || size <= MaxSnapshotBytes
 }
 
@@ -216,7 +216,7 @@ func (m *Machine) stagePiece(c *RestorePiece) RestoreResult {
 		return RestoreResult{Code: RestoreDone}
 	case c.N > uint64(m.staged.next()):
 		return RestoreResult{Code: RestoreIncomplete}
-	case !CanRestore(m.version, m.staged.size+int64(len(c.Data))):
+	case !canRestore(m.version, m.staged.size+int64(len(c.Data))):
 		return RestoreResult{Code: RestoreTooLarge}
 	}
 	m.staged.pieces.Put(m.staged.next(), piece(c.Data))

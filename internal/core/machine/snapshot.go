@@ -67,9 +67,6 @@ func (m *Machine) Snapshot() *Snapshot {
 // Hash returns the state hash of the snapshot.
 func (s *Snapshot) Hash() uint64 { return s.m.Hash() }
 
-// Index returns the index of the last entry that the snapshot contains.
-func (s *Snapshot) Index() uint64 { return s.m.index }
-
 // A SnapshotInfo summarizes a snapshot for display.
 type SnapshotInfo struct {
 	Cluster     string
