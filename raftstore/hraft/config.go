@@ -1,6 +1,7 @@
 package hraft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -101,25 +102,18 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	setDefault(&c.HeartbeatTimeout, 300*time.Millisecond)
-	setDefault(&c.ElectionTimeout, 300*time.Millisecond)
-	setDefault(&c.LeaseTimeout, 200*time.Millisecond)
-	setDefault(&c.CommitTimeout, 20*time.Millisecond)
-	setDefault(&c.StallLimit, 2*time.Second)
-	setDefault(&c.SnapshotEntries, 16<<10)
-	setDefault(&c.SnapshotBytes, 128<<20)
-	setDefault(&c.SnapshotInterval, 30*time.Second)
-	setDefault(&c.TrailingEntries, 4<<10)
-	setDefault(&c.TrailingBytes, 64<<20)
-	setDefault(&c.CacheBytes, 8<<20)
+	c.HeartbeatTimeout = cmp.Or(c.HeartbeatTimeout, 300*time.Millisecond)
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, 300*time.Millisecond)
+	c.LeaseTimeout = cmp.Or(c.LeaseTimeout, 200*time.Millisecond)
+	c.CommitTimeout = cmp.Or(c.CommitTimeout, 20*time.Millisecond)
+	c.StallLimit = cmp.Or(c.StallLimit, 2*time.Second)
+	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 16<<10)
+	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, 128<<20)
+	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, 30*time.Second)
+	c.TrailingEntries = cmp.Or(c.TrailingEntries, 4<<10)
+	c.TrailingBytes = cmp.Or(c.TrailingBytes, 64<<20)
+	c.CacheBytes = cmp.Or(c.CacheBytes, 8<<20)
 	return c
-}
-
-func setDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
-	}
 }
 
 // validate returns all errors in c.

@@ -129,7 +129,7 @@ func (m *Machine) mayBlockOthers(w *waitqueue.Waiter) bool {
 			return true
 		}
 	}
-	for _, n := range namedHolds(w) {
+	for _, n := range w.NamedHolds() {
 		h, _ := m.sessions.Hold(n.ID)
 		for i := range h.Arms {
 			if m.queues.NumArmsOn(h.Arms[i].On) > 0 || tooMany() {
@@ -184,14 +184,6 @@ func (m *Machine) refuseStuckAfterResize(on core.Object) {
 			g.remove(s.id)
 		}
 	}
-}
-
-// namedHolds returns the holds that a waiter promises to keep.
-func namedHolds(w *waitqueue.Waiter) []waitqueue.NamedHold {
-	if w.Options == nil || w.Options.Lineage == nil {
-		return nil
-	}
-	return w.Options.Lineage.Holds
 }
 
 // answerDeadlock rejects a call that would deadlock.
@@ -316,7 +308,7 @@ func (g *graph) heldObjects(n *node, before pathStep) []ObjectRef {
 		first.On = g.nodes[before.wait].w.Arms[before.arm].On
 		refs = append(refs, first)
 	}
-	for _, name := range namedHolds(&n.w) {
+	for _, name := range n.w.NamedHolds() {
 		blocks := before.hold >= 0 && g.nodes[before.hold].id == name.ID
 		if blocks {
 			refs[0].Site = name.Site

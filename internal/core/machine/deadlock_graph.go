@@ -286,7 +286,7 @@ func (g *graph) addDependents(i int) {
 				g.addEdge(g.node(nodeKey{id: n.id, on: a.On, side: a.Side}), 0, i, 0)
 			}
 		}
-		for _, name := range namedHolds(&n.w) {
+		for _, name := range n.w.NamedHolds() {
 			if g.budget--; g.budget >= 0 && g.holdCanBeStuck(name.ID) {
 				g.addEdge(g.node(nodeKey{id: name.ID, hold: true}), 0, i, 0)
 			}
@@ -317,7 +317,7 @@ func (g *graph) addOwnHolds(i int) {
 	if !n.isWait() {
 		return
 	}
-	for _, name := range namedHolds(&n.w) {
+	for _, name := range n.w.NamedHolds() {
 		if g.budget--; !g.holdCanBeStuck(name.ID) {
 			continue
 		}

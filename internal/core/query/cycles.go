@@ -73,12 +73,7 @@ func (g *clientGraph) findCycles(queues []int32) cycleSet {
 }
 
 func (g *clientGraph) anyStuck() bool {
-	for i := range g.clients {
-		if g.clients[i].stuckWaits > 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(g.clients, func(c graphClient) bool { return c.stuckWaits > 0 })
 }
 
 func (g *cycleGraph) addEdges() {

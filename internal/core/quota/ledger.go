@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"slices"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
@@ -163,12 +164,9 @@ func (l *Ledger) Usage(c Client, r Resource) Usage {
 }
 
 // Clients returns a sorted list of the clients with nonzero usage.
-func (l *Ledger) Clients() (clients []Client) {
+func (l *Ledger) Clients() []Client {
 	l.flush()
-	for c := range l.used.All() {
-		clients = append(clients, c)
-	}
-	return clients
+	return slices.Collect(l.used.Keys(Nobody))
 }
 
 // Exceeds reports whether n more units of a resource would put a client over a limit. If so, it

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -84,15 +85,7 @@ type StoredResult struct {
 // A sessionKey adapts a SessionID for use as a table key.
 type sessionKey core.SessionID
 
-func (a sessionKey) Compare(b sessionKey) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
-}
+func (a sessionKey) Compare(b sessionKey) int { return cmp.Compare(a, b) }
 
 func (a sessionKey) Append(b []byte) []byte { return wire.AppendUint(b, a) }
 

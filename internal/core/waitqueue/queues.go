@@ -117,7 +117,7 @@ func (q *Queues) enqueue(id core.ID, w Waiter) {
 	for key := range w.classKeys(id) {
 		q.classes.Put(key, id)
 	}
-	for _, n := range w.names() {
+	for _, n := range w.NamedHolds() {
 		q.named.Put(naming{n.ID, id}, struct{}{})
 	}
 	q.charge(id, &w, 1)
@@ -129,7 +129,7 @@ func (q *Queues) charge(id core.ID, w *Waiter, n int64) {
 	client := q.ledger.ClientOf(id.Session)
 	q.ledger.Add(client, quota.Waits, n*int64(len(w.Arms)))
 	q.ledger.Add(client, quota.WaitingBytes, n*core.ValueBytes(w.Arms))
-	q.ledger.Add(client, quota.NamedHolds, n*int64(len(w.names())))
+	q.ledger.Add(client, quota.NamedHolds, n*int64(len(w.NamedHolds())))
 }
 
 // countArm updates the per-object counts when an arm is queued (n is 1) or dequeued (n is -1).
@@ -170,7 +170,7 @@ func (q *Queues) Remove(id core.ID, headLeft func(core.Object, core.Side)) (w Wa
 	for key := range w.classKeys(id) {
 		q.classes.Delete(key)
 	}
-	for _, n := range w.names() {
+	for _, n := range w.NamedHolds() {
 		q.named.Delete(naming{n.ID, id})
 	}
 	q.charge(id, &w, -1)
@@ -361,7 +361,7 @@ func (q *Queues) Charges(add func(quota.Charge)) {
 			add(quota.Charge{Client: client, On: a.On, Resource: quota.Waits, N: 1})
 			add(quota.Charge{Client: client, On: a.On, Resource: quota.WaitingBytes, N: int64(len(a.Value))})
 			if i == 0 {
-				add(quota.Charge{Client: client, On: a.On, Resource: quota.NamedHolds, N: int64(len(w.names()))})
+				add(quota.Charge{Client: client, On: a.On, Resource: quota.NamedHolds, N: int64(len(w.NamedHolds()))})
 			}
 		}
 	}

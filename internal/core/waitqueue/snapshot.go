@@ -175,7 +175,7 @@ func (q *Queues) Check() error {
 			arms++
 			armsOn[a.On]++
 		}
-		for _, n := range w.names() {
+		for _, n := range w.NamedHolds() {
 			if _, ok := q.named.Get(naming{n.ID, id}); !ok {
 				return fmt.Errorf("waiter %v names hold %v, but the index does not have it", id, n.ID)
 			}

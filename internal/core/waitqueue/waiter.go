@@ -111,8 +111,8 @@ type NamedHold struct {
 // Empty reports whether the lineage has neither a call site nor any holds.
 func (l *Lineage) Empty() bool { return l == nil || l.Site == "" && len(l.Holds) == 0 }
 
-// names returns the holds in the waiter's lineage.
-func (w *Waiter) names() []NamedHold {
+// NamedHolds returns the holds that the waiter promises to keep.
+func (w *Waiter) NamedHolds() []NamedHold {
 	if w.Options == nil || w.Options.Lineage == nil {
 		return nil
 	}

@@ -148,15 +148,7 @@ func (s *Stores) DeleteRange(first, last uint64) error {
 	})
 }
 
-func byIndex(l *raft.Log, index uint64) int {
-	switch {
-	case l.Index < index:
-		return -1
-	case l.Index > index:
-		return 1
-	}
-	return 0
-}
+func byIndex(l *raft.Log, index uint64) int { return cmp.Compare(l.Index, index) }
 
 // Set implements [raft.StableStore]. After [Disk.Crash], it discards the write and returns nil. It
 // cannot return an error, because a failure to persist the term makes raft panic. Discarding the write

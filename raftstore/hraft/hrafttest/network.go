@@ -46,10 +46,8 @@ func NewNetwork() *Network {
 
 // host returns the host of an address.
 func host(address string) string {
-	if i := strings.LastIndexByte(address, ':'); i >= 0 {
-		return address[:i]
-	}
-	return address
+	name, _, _ := strings.CutLast(address, ":")
+	return name
 }
 
 // Partition splits the hosts into groups that cannot reach each other, replacing any previous
