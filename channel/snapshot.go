@@ -34,15 +34,10 @@ func (t *Table) Save(emit func([]byte) error) error {
 
 // Restore loads the records written by Save into an empty table.
 func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
-	d, err := take()
-	if err != nil {
+	if err := wire.ReadRecord(take, func(d *wire.Decoder) { t.lastNumber = d.Uint(math.MaxUint64) }); err != nil {
 		return err
 	}
-	t.lastNumber = d.Uint(math.MaxUint64)
-	if err := d.Close(); err != nil {
-		return err
-	}
-	err = t.channels.Restore(take, func(d *wire.Decoder) (core.Object, channel) {
+	err := t.channels.Restore(take, func(d *wire.Decoder) (core.Object, channel) {
 		return core.DecodeObject(d), decodeChannel(d)
 	})
 	if err != nil {
@@ -86,12 +81,7 @@ func (t *Table) SaveFormat10(emit func([]byte) error) error {
 
 // RestoreFormat10 loads the records written by SaveFormat10.
 func (t *Table) RestoreFormat10(take func() (*wire.Decoder, error)) error {
-	d, err := take()
-	if err != nil {
-		return err
-	}
-	t.clusterLimit = d.Int()
-	if err := d.Close(); err != nil {
+	if err := wire.ReadRecord(take, func(d *wire.Decoder) { t.clusterLimit = d.Int() }); err != nil {
 		return err
 	}
 	return t.failures.Restore(take, func(d *wire.Decoder) (core.Object, Failure) {

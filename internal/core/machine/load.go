@@ -70,17 +70,15 @@ func CheckFormat(head []byte) error {
 
 // load reads the chunks of a snapshot of the given format into a new machine.
 func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
-	d, err := take()
+	err := wire.ReadRecord(take, func(d *wire.Decoder) {
+		m.index = d.Uint(maxUint)
+		m.clock = core.Clock(d.Int())
+		m.cluster = d.String()
+		m.tokenFloor = core.Token(d.Uint(maxToken))
+		m.lastToken = core.Token(d.Uint(maxToken))
+		m.opCount = d.Uint(maxUint)
+	})
 	if err != nil {
-		return err
-	}
-	m.index = d.Uint(maxUint)
-	m.clock = core.Clock(d.Int())
-	m.cluster = d.String()
-	m.tokenFloor = core.Token(d.Uint(maxToken))
-	m.lastToken = core.Token(d.Uint(maxToken))
-	m.opCount = d.Uint(maxUint)
-	if err := d.Close(); err != nil {
 		return err
 	}
 	if err := m.sessions.Restore(take); err != nil {
@@ -156,12 +154,7 @@ func (m *Machine) derive() error {
 
 // loadRequests reads the sections that were added in format 2.
 func (m *Machine) loadRequests(take func() (*wire.Decoder, error)) error {
-	d, err := take()
-	if err != nil {
-		return err
-	}
-	m.revision = d.Uint(maxUint)
-	if err := d.Close(); err != nil {
+	if err := wire.ReadRecord(take, func(d *wire.Decoder) { m.revision = d.Uint(maxUint) }); err != nil {
 		return err
 	}
 	if err := m.sessions.RestoreRequests(take); err != nil {
@@ -199,12 +192,7 @@ func (m *Machine) loadRooms(take func() (*wire.Decoder, error)) error {
 
 // loadVersion reads what saveVersion emitted.
 func (m *Machine) loadVersion(take func() (*wire.Decoder, error)) error {
-	d, err := take()
-	if err != nil {
-		return err
-	}
-	m.version = d.Uint(maxUint)
-	if err := d.Close(); err != nil {
+	if err := wire.ReadRecord(take, func(d *wire.Decoder) { m.version = d.Uint(maxUint) }); err != nil {
 		return err
 	}
 	switch {
@@ -218,14 +206,12 @@ func (m *Machine) loadVersion(take func() (*wire.Decoder, error)) error {
 
 // loadRestore reads what saveRestore emitted.
 func (m *Machine) loadRestore(take func() (*wire.Decoder, error)) error {
-	d, err := take()
+	err := wire.ReadRecord(take, func(d *wire.Decoder) {
+		m.opensAt = core.Clock(d.Int())
+		m.staged = newStagedSnapshot(d.String())
+		m.staged.size = d.Int()
+	})
 	if err != nil {
-		return err
-	}
-	m.opensAt = core.Clock(d.Int())
-	m.staged = newStagedSnapshot(d.String())
-	m.staged.size = d.Int()
-	if err := d.Close(); err != nil {
 		return err
 	}
 	err = m.staged.pieces.Restore(take, func(d *wire.Decoder) (pieceNumber, piece) {
@@ -311,12 +297,7 @@ func (m *Machine) loadFormat9(take func() (*wire.Decoder, error), format int) er
 	case format < 9:
 		return nil
 	}
-	d, err := take()
-	if err != nil {
-		return err
-	}
-	m.wallOrigin = d.Int()
-	if err := d.Close(); err != nil {
+	if err := wire.ReadRecord(take, func(d *wire.Decoder) { m.wallOrigin = d.Int() }); err != nil {
 		return err
 	}
 	m.upgradeLedger()

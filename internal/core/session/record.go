@@ -245,12 +245,7 @@ func (t *Table) Save(emit func([]byte) error) error {
 // Restore loads the records written by Save into an empty table. It also restores the timers, except
 // for the timeouts of waiting calls. The caller must set those timeouts.
 func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
-	d, err := take()
-	if err != nil {
-		return err
-	}
-	t.lastID = core.SessionID(d.Uint(maxUint))
-	if err := d.Close(); err != nil {
+	if err := wire.ReadRecord(take, func(d *wire.Decoder) { t.lastID = core.SessionID(d.Uint(maxUint)) }); err != nil {
 		return err
 	}
 	num := func(d *wire.Decoder) sessionKey {

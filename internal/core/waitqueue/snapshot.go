@@ -133,15 +133,10 @@ func (q *Queues) Save(emit func([]byte) error) error {
 
 // Restore reads what Save emitted. The queues must be empty.
 func (q *Queues) Restore(take func() (*wire.Decoder, error)) error {
-	d, err := take()
-	if err != nil {
+	if err := wire.ReadRecord(take, func(d *wire.Decoder) { q.lastTicket = d.Uint(maxUint) }); err != nil {
 		return err
 	}
-	q.lastTicket = d.Uint(maxUint)
-	if err := d.Close(); err != nil {
-		return err
-	}
-	err = q.waiters.Restore(take, func(d *wire.Decoder) (core.ID, Waiter) { return core.DecodeID(d), decodeWaiter(d) })
+	err := q.waiters.Restore(take, func(d *wire.Decoder) (core.ID, Waiter) { return core.DecodeID(d), decodeWaiter(d) })
 	if err != nil {
 		return err
 	}

@@ -183,3 +183,13 @@ func (d *Decoder) view() []byte {
 	d.rest = d.rest[n:]
 	return v
 }
+
+// ReadRecord takes the next record and passes it to decode, which must read all of it.
+func ReadRecord(take func() (*Decoder, error), decode func(*Decoder)) error {
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	decode(d)
+	return d.Close()
+}
