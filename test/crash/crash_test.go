@@ -26,7 +26,7 @@ func build(ctx context.Context, dir string) (binary string, err error) {
 		return "", err
 	}
 	list, err := overlay.Write(root, dir, []overlay.Edit{
-		{File: "raftstore/hraft/config.go", Old: "&c.TrailingEntries, 4<<10", New: "&c.TrailingEntries, 20"},
+		{File: "raftstore/hraft/config.go", Old: "c.TrailingEntries, 4<<10", New: "c.TrailingEntries, 20"},
 	})
 	if err != nil {
 		return "", err

@@ -43,7 +43,7 @@ func needSweep(t *testing.T) {
 
 // smallFiles make a node begin new log files, compact its log and write backups within a few seconds.
 var smallFiles = []overlay.Edit{
-	{File: "raftstore/hraft/config.go", Old: "&c.TrailingEntries, 4<<10", New: "&c.TrailingEntries, 5"},
+	{File: "raftstore/hraft/config.go", Old: "c.TrailingEntries, 4<<10", New: "c.TrailingEntries, 5"},
 	{File: "raftstore/hraft/disk.go", Old: "wal.WithMetaStore(&db),", New: "wal.WithMetaStore(&db), wal.WithSegmentSize(64<<10),"},
 	{File: "internal/node/etcd/config.go", Old: "snapshotCount = 2_000", New: "snapshotCount = 50"},
 	{File: "internal/node/etcd/small.go", New: "package etcd\nimport \"go.etcd.io/etcd/server/v3/storage/wal\"\nfunc init() { wal.SegmentSizeBytes = 128 << 10 }"},
