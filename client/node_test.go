@@ -113,7 +113,7 @@ func (n *scripted) AttachMany(s coordv1.SessionService_AttachManyServer) error {
 // A substream makes a stream of AttachMany look like one of Attach. It answers renewals itself, as Renew does.
 type substream struct {
 	grpc.ServerStream
-	ctx      context.Context //nolint:containedctx // as in gRPC's streams
+	ctx      context.Context
 	part     *multistream.Stream
 	requests chan *coordv1.AttachRequest
 }

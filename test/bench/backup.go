@@ -69,7 +69,7 @@ func (b *bench) measureBackup(ctx context.Context) (err error) {
 }
 
 func (r *backupRun) withNewCluster(ctx context.Context, steps []string) (err error) {
-	d, _, stop, err := r.startNodes(ctx, "backup", "--engine", r.engine, "--disk-stall-limit", "1m") // all nodes share one disk
+	d, stop, err := r.startNodes(ctx, "backup", "--engine", r.engine, "--disk-stall-limit", "1m") // all nodes share one disk
 	if err != nil {
 		return err
 	}

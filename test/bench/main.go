@@ -117,14 +117,15 @@ func (b *bench) progress(format string, args ...any) {
 }
 
 // startNodes starts a cluster of coordd in a new directory. stop stops it and removes the directory.
-func (b *bench) startNodes(ctx context.Context, name string, flags ...string) (d *daemons.Cluster, dir string, stop func() error, err error) {
-	if dir, err = b.newDir(name); err != nil {
-		return nil, "", nil, err
+func (b *bench) startNodes(ctx context.Context, name string, flags ...string) (d *daemons.Cluster, stop func() error, err error) {
+	dir, err := b.newDir(name)
+	if err != nil {
+		return nil, nil, err
 	}
 	if d, err = daemons.Start(ctx, b.coordd, dir, nodes, flags...); err != nil {
-		return nil, "", nil, err
+		return nil, nil, err
 	}
-	return d, dir, func() error { return errors.Join(d.Stop(), os.RemoveAll(dir)) }, nil
+	return d, func() error { return errors.Join(d.Stop(), os.RemoveAll(dir)) }, nil
 }
 
 // newDir makes a directory for the data of a cluster.

@@ -29,7 +29,7 @@ type queueReport struct {
 
 // measureQueue measures how much one job that always fails delays the others.
 func (b *bench) measureQueue(ctx context.Context) (err error) {
-	d, _, stop, err := b.startNodes(ctx, "queue")
+	d, stop, err := b.startNodes(ctx, "queue")
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ type workerReport struct {
 
 // measureWorker measures the speed of Chan.Work, and whether its memory grows.
 func (b *bench) measureWorker(ctx context.Context) (err error) {
-	d, _, stop, err := b.startNodes(ctx, "worker")
+	d, stop, err := b.startNodes(ctx, "worker")
 	if err != nil {
 		return err
 	}

@@ -1,3 +1,4 @@
+// Package coordv1 contains the messages and gRPC services of the coordd API, generated from the .proto files.
 package coordv1
 
 import _ "embed"
