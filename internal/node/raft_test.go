@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
@@ -51,7 +52,7 @@ func TestOldCopyIsDetectedBeforeRaftStarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	mux := peer.NewMux(peer.MuxConfig{Listener: lis, Identity: other, Address: lis.Addr().String(),
-		SelfInfo: func() peer.NodeInfo { return peer.NodeInfo{} }})
+		SelfInfo: func() peer.NodeInfo { return peer.NodeInfo{MachineVersion: machine.Version} }})
 	defer func() {
 		if err := errors.Join(mux.Close(), other.Close()); err != nil {
 			t.Error(err)
