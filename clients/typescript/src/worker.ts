@@ -112,7 +112,7 @@ export class Worker<T> {
       if (fresh) return fresh;
     } catch (error) {
       if (error instanceof Timeout || recovered?.aborted) return undefined;
-      if (!isRefusal(error, "UNFIT")) throw error; // version 11 has no fresh_only
+      if (!isRefusal(error, "UNFIT", "INVALID")) throw error; // version 11 has no fresh_only
     }
     await this.#awaitInterval(loop);
     return undefined;
