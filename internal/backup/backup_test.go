@@ -65,9 +65,9 @@ func TestRoundTrip(t *testing.T) {
 			if err != nil || !bytes.Equal(got, testSnapshot(n)) || r.Header() != testHeader() {
 				t.Errorf("snapshot of %d bytes, %s: read %d bytes with the header %+v, %v", n, name, len(got), r.Header(), err)
 			}
-			if r.BytesRead() != int64(len(file)) {
-				t.Errorf("BytesRead returned %d, want %d", r.BytesRead(), len(file))
-			}
+		}
+		if _, size, err := backup.Inspect(iotest.OneByteReader(bytes.NewReader(file))); err != nil || size != int64(len(file)) {
+			t.Errorf("Inspect verified %d bytes, want %d: %v", size, len(file), err)
 		}
 	}
 }
@@ -192,15 +192,12 @@ func FuzzRead(f *testing.F) {
 	f.Add(newBackup(f, testSnapshot(100)))
 	f.Add(newBackup(f, nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := backup.NewReader(bytes.NewReader(b))
-		if err == nil {
-			_, err = io.Copy(io.Discard, r)
-		}
+		_, size, err := backup.Inspect(bytes.NewReader(b))
 		if err != nil && !errors.Is(err, backup.ErrDamaged) {
 			t.Fatalf("error %v is not ErrDamaged", err)
 		}
-		if err == nil && r.BytesRead() != int64(len(b)) {
-			t.Fatalf("the backup was accepted after %d of %d bytes", r.BytesRead(), len(b))
+		if err == nil && size != int64(len(b)) {
+			t.Fatalf("the backup was accepted after %d of %d bytes", size, len(b))
 		}
 	})
 }

@@ -118,9 +118,6 @@ func (r *Reader) verifyLaterFormat(first []byte) error {
 // Header returns the header of the backup.
 func (r *Reader) Header() Header { return r.header }
 
-// BytesRead returns how many bytes of the file have been read.
-func (r *Reader) BytesRead() int64 { return r.bytesRead }
-
 // Read reads the snapshot.
 func (r *Reader) Read(p []byte) (int, error) {
 	for len(r.unread) == 0 && r.err == nil {

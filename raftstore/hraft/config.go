@@ -99,9 +99,7 @@ type Config struct {
 
 // withDefaults returns c with zero values replaced by their defaults.
 func (c Config) withDefaults() Config {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.HeartbeatTimeout = cmp.Or(c.HeartbeatTimeout, 300*time.Millisecond)
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, 300*time.Millisecond)
 	c.LeaseTimeout = cmp.Or(c.LeaseTimeout, 200*time.Millisecond)

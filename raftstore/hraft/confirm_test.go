@@ -40,7 +40,7 @@ type confirmCluster struct {
 func startConfirmCluster(t *testing.T, nodes int) *confirmCluster {
 	c := &confirmCluster{memCluster: newMemCluster(t, nodes).(*memCluster)}
 	c.tune = func(i int, cfg *hraft.Config) {
-		cfg.Transport = delayingTransport{hraft.NewTransport(cfg.Stream, nil), &c.delay}
+		cfg.Transport = delayingTransport{hraft.NewTransport(cfg.Stream), &c.delay}
 		cfg.Stream = nil
 		if i == c.leader {
 			cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaseTimeout = time.Minute, time.Minute, time.Minute

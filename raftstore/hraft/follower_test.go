@@ -146,7 +146,7 @@ func newFollower(t *testing.T, disk *hrafttest.Disk) (*follower, Config) {
 		t.Fatal(err)
 	}
 	f := &follower{t: t, machine: new(commandRecorder), stores: disk.Open()}
-	f.fakeTransport = &fakeTransport{NetworkTransport: NewTransport(stream, nil), rpcs: make(chan raft.RPC, 8)}
+	f.fakeTransport = &fakeTransport{NetworkTransport: NewTransport(stream), rpcs: make(chan raft.RPC, 8)}
 	cfg := Config{
 		LocalID: "n0", Machine: f.machine, Transport: f.fakeTransport,
 		LogStore: f.stores, StableStore: f.stores, SnapshotStore: f.stores,

@@ -36,7 +36,7 @@ func TestIdleLeader(t *testing.T) {
 		var transports [3]*commitCounter
 		var machines [3]sizedMachine
 		c.tune = func(i int, cfg *hraft.Config) {
-			transports[i] = &commitCounter{NetworkTransport: hraft.NewTransport(cfg.Stream, nil)}
+			transports[i] = &commitCounter{NetworkTransport: hraft.NewTransport(cfg.Stream)}
 			cfg.Stream, cfg.Transport, cfg.Machine, cfg.CommitTimeout = nil, transports[i], &machines[i], commitTimeout
 		}
 		n := startAll(t, c)

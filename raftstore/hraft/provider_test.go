@@ -22,7 +22,7 @@ func TestMessagesCarryAddresses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		network := NewTransport(streamByID{stream}, nil)
+		network := NewTransport(streamByID{stream})
 		defer network.Close()
 		if got := (&checkedTransport{Transport: network}).EncodePeer("id", "n1:7601"); string(got) != "n1:7601" {
 			t.Errorf("the sender is encoded as %q", got)

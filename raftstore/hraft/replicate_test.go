@@ -295,7 +295,7 @@ func TestCatchUpOverNarrowLink(t *testing.T) {
 		c := newMemCluster(t, 3).(*memCluster)
 		link := new(narrowLink)
 		c.tune = func(_ int, cfg *hraft.Config) {
-			cfg.Transport = narrowTransport{hraft.NewTransport(cfg.Stream, nil), link}
+			cfg.Transport = narrowTransport{hraft.NewTransport(cfg.Stream), link}
 			cfg.Stream, cfg.TrailingEntries = nil, 1000
 		}
 		n := startAll(t, c)

@@ -250,7 +250,7 @@ func TestSnapshotSurvivesFailedHeartbeats(t *testing.T) {
 		c := newMemCluster(t, 3).(*memCluster)
 		var transfers atomic.Int32
 		c.tune = func(_ int, cfg *hraft.Config) {
-			cfg.Transport = &flakyTransport{NetworkTransport: hraft.NewTransport(cfg.Stream, nil), transfers: &transfers}
+			cfg.Transport = &flakyTransport{NetworkTransport: hraft.NewTransport(cfg.Stream), transfers: &transfers}
 			cfg.Stream = nil
 		}
 		leader, late, third := startWithLateFollower(t, c)

@@ -21,12 +21,9 @@ const (
 )
 
 // NewTransport returns a Raft transport that uses the given stream layer. Closing the transport closes
-// the stream layer and all its connections. The logger may be nil.
-func NewTransport(stream raft.StreamLayer, logger *slog.Logger) *raft.NetworkTransport {
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
-	return newTransport(&trackedStream{StreamLayer: stream}, rpcTimeout, logger)
+// the stream layer and all its connections.
+func NewTransport(stream raft.StreamLayer) *raft.NetworkTransport {
+	return newTransport(&trackedStream{StreamLayer: stream}, rpcTimeout, slog.New(slog.DiscardHandler))
 }
 
 func newTransport(stream *trackedStream, timeout time.Duration, logger *slog.Logger) *raft.NetworkTransport {

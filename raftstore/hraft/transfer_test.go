@@ -134,7 +134,7 @@ func TestFault8StuckTransfer(t *testing.T) {
 		c := newMemCluster(t, 3).(*memCluster)
 		c.tune = func(_ int, cfg *hraft.Config) {
 			open, cancel := context.WithCancel(context.Background())
-			cfg.Transport, cfg.Stream = &silentTransport{hraft.NewTransport(cfg.Stream, nil), open, cancel}, nil
+			cfg.Transport, cfg.Stream = &silentTransport{hraft.NewTransport(cfg.Stream), open, cancel}, nil
 		}
 		leader := c.engines[startAll(t, c)]
 		defer closeAll(t, c.engines)

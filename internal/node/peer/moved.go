@@ -225,7 +225,7 @@ func (m *Mux) advise(sightings []sighting) string {
 		advice = append(advice, fmt.Sprintf("this node has moved from %s and cannot find %s: start all members, and list their current "+
 			"peer addresses in --join", movedFrom, strings.Join(missing, ", ")))
 	case movedFrom != "" && len(advice) == 0:
-		return fmt.Sprintf("this node has moved from %s and has found the other members: if no leader is elected, upgrade those that run an older coordd", movedFrom)
+		return fmt.Sprintf("this node has moved from %s and has found the other members: if no leader is elected, check their logs", movedFrom)
 	}
 	return strings.Join(advice, "; ")
 }

@@ -160,10 +160,10 @@ func TestRaftConnectionsFollowTheMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newMove(t)
 		a := v.run("a", "a")
-		transport := hraft.NewTransport(a.Raft(), nil)
+		transport := hraft.NewTransport(a.Raft())
 		defer transport.Close()
 		for term, n := range []*node{v.run("b", "c", "b"), v.run("c", "b", "c")} {
-			remote := hraft.NewTransport(n.Raft(), nil)
+			remote := hraft.NewTransport(n.Raft())
 			defer remote.Close()
 			go func() {
 				for {

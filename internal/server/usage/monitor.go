@@ -13,6 +13,7 @@ import (
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/platform/sleep"
 	"coordd.dev/internal/rpc/rpcerror"
 	"coordd.dev/internal/server/capacity"
 	"coordd.dev/internal/server/replica"
@@ -57,11 +58,9 @@ func (m Monitor) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		l := m.Replica.Ledger()
 		m.warn(l, warned)
-		pause, cancel := context.WithTimeout(ctx, Interval)
 		m.proposeQuotas(ctx, l)
 		m.proposeChannelLimit(ctx)
-		<-pause.Done()
-		cancel()
+		sleep.For(ctx, Interval)
 	}
 }
 
