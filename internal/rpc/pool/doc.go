@@ -74,8 +74,6 @@
 //	moved (hasMoved)                  its node has no leader, and its name  treat it as balanced
 //	                                  now resolves to another address
 //	postponed (isPostponed)           another node serves a large fleet     delay its probe or redial by up to the spread
-//	dialled (dialGap)                 a large fleet redialled it in an      dial no other node for ~half of the outage so far,
-//	                                  outage                                at most the spread or 1 s
 //	spare (resolveSpare)              a second link is being tried          keep whichever proves better; the next spare waits
 //	                                                                        ~250 ms, doubling to 4 s, plus ~spread unless balanced
 //

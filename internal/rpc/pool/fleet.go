@@ -93,10 +93,6 @@ func (p *Pool) isPostponed(t *target) bool {
 	if t.unsure && p.route.link == l && p.leads(t) && l.isConnected() && t.rejected.Sub(p.route.created) < electionWait {
 		return false // a follower announced the new leader just before that leader was ready to serve
 	}
-	delaysDials := func(o *target) bool { return !p.elapsed(o.redialled, p.dialGap(o)) }
-	if !l.isConnected() && slices.ContainsFunc(p.targets, delaysDials) {
-		return true
-	}
 	start := later(l.checked, t.failing)
 	if moved := p.route.created; moved.After(p.own.found) {
 		start = later(start, moved.Add(p.spread/4)) // sessions attach first
@@ -108,15 +104,6 @@ func (p *Pool) isPostponed(t *target) bool {
 		return o.link.awaiting && p.reachesLeader(o) || p.route.uses(o) && p.canServe(o)
 	})
 	return served && !p.elapsed(start, p.turn(t))
-}
-
-// dialGap returns how long the client must wait after dialling t before it dials another node. In an outage, the gap
-// saves handshakes if t can serve. It is at most a second, because t might be the only faulty node.
-func (p *Pool) dialGap(t *target) time.Duration {
-	if !p.inOutage() {
-		return 0
-	}
-	return t.jittered(min(t.redialled.Sub(p.outageSince)/2, p.spread, retry.MaxDelay))
 }
 
 // noteLatency records that l's node has responded to Status. If the response was slow and no other node is serving,
