@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/platform/durable"
+	"coordd.dev/internal/platform/sleep"
 )
 
 const (
@@ -76,15 +77,9 @@ func (s *Schedule) Run(ctx context.Context) {
 	}
 	last := s.lastGood(ctx)
 	s.status.Store(&Status{Interval: s.cfg.Interval, Last: last})
-	timer := time.NewTimer(max(0, time.Until(last.Add(s.cfg.Interval))))
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-			timer.Reset(s.attempt(ctx))
-		}
+	next := time.Until(last.Add(s.cfg.Interval))
+	for sleep.For(ctx, next) {
+		next = s.attempt(ctx)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"coordd.dev/internal/platform/sleep"
 )
 
 // The intervals for rule R19.
@@ -35,16 +37,9 @@ func (p *Port) unavailable() error {
 // monitor closes connections on which no command can succeed, so that their clients reconnect to another node
 // or with another token. It returns when ctx is cancelled.
 func (p *Port) monitor(ctx context.Context) {
-	ticker := time.NewTicker(monitorInterval)
-	defer ticker.Stop()
 	var elapsed, unready time.Duration // counted in ticks, so that pausing the process does not close connections
 	var lapsed map[*conn]bool
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for sleep.For(ctx, monitorInterval) {
 		if elapsed += monitorInterval; p.cfg.Credentials && elapsed%loginInterval == 0 {
 			lapsed = p.dismissLapsed(lapsed)
 		}

@@ -30,17 +30,8 @@ const (
 // maintain reloads certificates and frees space until ctx is cancelled or etcd stops. No other goroutine
 // restarts the server.
 func (m *Member) maintain(ctx context.Context) {
-	tick := time.NewTicker(maintenanceInterval)
-	defer tick.Stop()
 	lastError := ""
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil || m.stopped() {
-			return
-		}
+	for sleep.For(ctx, maintenanceInterval) && !m.stopped() {
 		if err := errors.Join(m.recordScheme(), m.freeSpace(ctx), m.reloadTLS(ctx)); err == nil {
 			lastError = ""
 		} else if ctx.Err() == nil && err.Error() != lastError {

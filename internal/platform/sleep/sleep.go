@@ -8,7 +8,7 @@ import (
 // For waits for d. It returns false if ctx is cancelled first.
 func For(ctx context.Context, d time.Duration) bool { return Until(ctx, nil, d) }
 
-// Until waits until event is closed, but for at most limit. It returns false if ctx is cancelled first.
+// Until waits until it receives from event, but for at most limit. It returns false if ctx is cancelled first.
 func Until(ctx context.Context, event <-chan struct{}, limit time.Duration) bool {
 	if limit > 0 {
 		select {

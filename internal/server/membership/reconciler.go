@@ -92,20 +92,12 @@ type leaderTerm struct {
 func (r *Reconciler) Run(ctx context.Context) {
 	t := &leaderTerm{Reconciler: r, compared: time.Now(), index: r.cfg.Replica.Index()}
 	defer r.unreachable.Store(0)
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		case <-r.changed:
-		}
+	for ctx.Err() == nil {
+		next := shortInterval
 		if t.reconcile(ctx) {
-			timer.Reset(Interval)
-		} else {
-			timer.Reset(shortInterval)
+			next = Interval
 		}
+		sleep.Until(ctx, r.changed, next)
 	}
 }
 
