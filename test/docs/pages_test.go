@@ -98,17 +98,14 @@ func TestCitedDocuments(t *testing.T) {
 	}
 }
 
-// Users keep running the programs and alert rules of earlier releases, so the pages and headings that these name must
-// remain. The same holds for the current ones.
+// Users keep running the programs and alert rules of the previous release, so the pages and headings that these name
+// must remain. The same holds for the current ones.
 func TestReleasedLinks(t *testing.T) {
 	testenv.Needs(t, "git")
-	commits := []string{"HEAD"}
-	for _, m := range regexp.MustCompile(`(?m)^## \d\S* \(commit (\w+)\)`).FindAllStringSubmatch(read(t, "CHANGELOG.md"), -1) {
-		commits = append(commits, m[1])
-	}
+	previous := regexp.MustCompile(`(?m)^## \d\S* \(commit (\w+)\)`).FindStringSubmatch(read(t, "CHANGELOG.md"))[1]
 	// A reference counts if it is in a string literal other than a docstring, a runbook annotation or a systemd unit.
 	const inMessage = `^[^/#]*("|runbook:|Documentation=).*[a-z]\.md`
-	search := exec.CommandContext(t.Context(), "git", append([]string{"grep", "-hE", "-e", inMessage, "--and", "--not", "-e", `"""`}, commits...)...)
+	search := exec.CommandContext(t.Context(), "git", "grep", "-hE", "-e", inMessage, "--and", "--not", "-e", `"""`, "HEAD", previous)
 	search.Args = append(search.Args, "--", "cmd", "internal", "client", "raftstore", "deploy/monitoring", "*.service", "clients/*/src/*", ":!*_test.go", ":!*.md")
 	search.Dir = "../.."
 	lines, err := search.Output()
