@@ -19,8 +19,8 @@ flag names, and it may contain comments:
 A flag overrides the environment, and the environment overrides the file.
 
 To form a cluster, start its nodes with the same --join and --bootstrap-expect, in any
-order. You can restart a node with the same command line: a node that already belongs
-to a cluster ignores these two flags.
+order. Keep both flags when you restart a node. A member uses --join to find the others
+if they have moved, or if it has lost its data.
 
 Prometheus metrics are served at /metrics on the admin port. To export traces or metrics,
 set the standard OpenTelemetry variables, such as OTEL_EXPORTER_OTLP_ENDPOINT.
