@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/server/protocol"
 	"coordd.dev/test/jepsen-lite/history"
 )
 
@@ -150,4 +151,13 @@ func TestQueueHistories(t *testing.T) {
 		{"a redriven job keeps its attempts", dead + "r redrive 400-401 n=1; " + next + "n=4", "attempts"},
 		{"a redrive loses a job", dead + "r redrive 400-401 n=1; " + drained, "no job lost"},
 	})
+}
+
+// Nodes report a placeholder for a reason that they did not store. It is a missing reason, and not a wrong one.
+func TestPlaceholderIsNoReason(t *testing.T) {
+	for reason, want := range map[string]bool{protocol.OmittedReason: false, "(omitted)": false, "c3.552": true} {
+		if got := hasReason(history.Pair{Value: reason}); got != want {
+			t.Errorf("hasReason(%q) = %t", reason, got)
+		}
+	}
 }

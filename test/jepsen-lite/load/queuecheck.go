@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/server/protocol"
 	"coordd.dev/test/jepsen-lite/history"
 )
 
@@ -163,8 +164,10 @@ func (v *Verdict) checkDeadLetters(j job) {
 	}
 }
 
-// hasReason reports whether the reason of a dead letter was stored. State machine version 11 needs a placeholder.
-func hasReason(letter history.Pair) bool { return letter.Value != "" && letter.Value != "(omitted)" }
+// hasReason reports whether the reason of a dead letter was stored. State machine version 11 has its own placeholder.
+func hasReason(letter history.Pair) bool {
+	return !slices.Contains([]string{"", protocol.OmittedReason, "(omitted)"}, letter.Value)
+}
 
 func (v *Verdict) checkReasonsKept(j job) {
 	for _, a := range j.attempts {
