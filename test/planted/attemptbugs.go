@@ -5,7 +5,7 @@ func attemptBugs() []bug {
 	const drills, tests = clusterSimulation + " jobs", "client "
 	return []bug{
 		{"jobs-stalled", "a failing worker delays fresh jobs too", drills, []edit{{
-			"client/pacer.go", "Version: core.LatestVersion}", "Version: core.LatestVersion + 100}",
+			"client/pacer.go", "if ch.session.isUpgraded(ctx) {", "if false {",
 		}}},
 		{"jobs-no-backoff", "a failing worker retries jobs at full speed", drills, []edit{{
 			"internal/rpc/retry/worker.go", "min(interval, b.Max), time.Now()", "min(interval, time.Millisecond), time.Now()",
