@@ -85,13 +85,13 @@ func encodeRetryPolicy(p core.RetryPolicy) *coordv1.RetryPolicy {
 	}
 }
 
-// OmittedReason replaces a reason that a dead letter does not store (rule E15).
-const OmittedReason = "the reason was not stored, because the cluster was full"
+// omittedReason replaces a reason that a dead letter does not store (rule E15).
+const omittedReason = "the reason was not stored, because the cluster was full"
 
 // EncodeDeadLetter converts a dead letter, which may be nil.
 func EncodeDeadLetter(d *core.DeadLetter) *coordv1.DeadLetter {
 	if d == nil {
 		return nil
 	}
-	return &coordv1.DeadLetter{Channel: d.Channel, Attempts: d.Attempts, Reason: cmp.Or(d.Reason, OmittedReason)}
+	return &coordv1.DeadLetter{Channel: d.Channel, Attempts: d.Attempts, Reason: cmp.Or(d.Reason, omittedReason)}
 }

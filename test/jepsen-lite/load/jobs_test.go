@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"coordd.dev/internal/server/protocol"
 	"coordd.dev/test/jepsen-lite/history"
 )
 
@@ -155,7 +154,8 @@ func TestQueueHistories(t *testing.T) {
 
 // Nodes report a placeholder for a reason that they did not store. It is a missing reason, and not a wrong one.
 func TestPlaceholderIsNoReason(t *testing.T) {
-	for reason, want := range map[string]bool{protocol.OmittedReason: false, "(omitted)": false, "c3.552": true} {
+	const placeholder = "the reason was not stored, because the cluster was full"
+	for reason, want := range map[string]bool{placeholder: false, "(omitted)": false, "c3.552": true} {
 		if got := hasReason(history.Pair{Value: reason}); got != want {
 			t.Errorf("hasReason(%q) = %t", reason, got)
 		}

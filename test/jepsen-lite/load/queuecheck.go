@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/server/protocol"
 	"coordd.dev/test/jepsen-lite/history"
 )
 
@@ -166,7 +165,7 @@ func (v *Verdict) checkDeadLetters(j job) {
 
 // hasReason reports whether the reason of a dead letter was stored. State machine version 11 has its own placeholder.
 func hasReason(letter history.Pair) bool {
-	return !slices.Contains([]string{"", protocol.OmittedReason, "(omitted)"}, letter.Value)
+	return !slices.Contains([]string{"", "the reason was not stored, because the cluster was full", "(omitted)"}, letter.Value)
 }
 
 func (v *Verdict) checkReasonsKept(j job) {
