@@ -163,7 +163,8 @@ func (v *Verdict) checkDeadLetters(j job) {
 	}
 }
 
-// hasReason reports whether the reason of a dead letter was stored. State machine version 11 has its own placeholder.
+// hasReason reports whether the reason of a dead letter was stored. If it was not, nodes report a placeholder, whose
+// text depends on the state machine version.
 func hasReason(letter history.Pair) bool {
 	return !slices.Contains([]string{"", "the reason was not stored, because the cluster was full", "(omitted)"}, letter.Value)
 }
