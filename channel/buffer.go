@@ -7,32 +7,59 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// A channel's buffer consists of two sorted ranges: the elements that have failed, and the fresh ones. An
-// ordinary receive merges the ranges, whereas a receive with Arm.Fresh reads only the second.
+// A channel's buffer consists of three sorted ranges: the suspects, the other elements that have failed, and the
+// fresh ones. An ordinary receive merges the ranges, whereas a receive with Arm.Fresh reads only the last.
+
+// ranges has a rank of each range, in the order of the keys.
+var ranges = [...]rank{{failed: true, suspect: true}, {failed: true}, {}}
 
 // firstIn returns the first position at or after from that is in the same range.
 func (t *Table) firstIn(from position) (position, bool) {
 	at, ok := t.buffered.First(from)
-	return at, ok && at.channel == from.channel && at.failed == from.failed
+	return at, ok && at.channel == from.channel && at.rangeIndex() == from.rangeIndex()
 }
 
-// next returns the first buffered element of a channel that is not delivered before from. It ignores which
-// range from is in.
-func (t *Table) next(from position) (position, bool) {
-	from.failed = true
-	at, ok := t.buffered.First(from)
-	if !ok || at.channel != from.channel {
-		return at, false
+// next returns the first buffered element of a channel that is not delivered before from. It searches from's range and
+// the later ones.
+func (t *Table) next(from position) (first position, found bool) {
+	for i := from.rangeIndex(); i < len(ranges); {
+		from.failed, from.suspect = ranges[i].failed, ranges[i].suspect
+		at, ok := t.buffered.First(from)
+		if !ok || at.channel != from.channel {
+			break
+		}
+		if i = at.rangeIndex(); at.compareOrder(from) < 0 { // the start of a later range, which needs its own search
+			continue
+		}
+		if i++; !found || at.compareOrder(first) < 0 {
+			first, found = at, true
+		}
 	}
-	if !at.failed && at.compareOrder(from) >= 0 { // the common case needs only one lookup
-		return at, true
+	return first, found
+}
+
+// first returns the element that an ordinary receive would get.
+func (t *Table) first(c channel) (position, bool) {
+	from := firstPosition(c.number)
+	from.suspect = c.isolation.until == 0
+	return t.next(from)
+}
+
+// offers reports whether a channel's buffer has an element for a receive.
+func (t *Table) offers(c channel, a core.Arm) (ok bool) {
+	switch {
+	case c.buffered == 0:
+	case a.Fresh: // with only one attempt, a broken worker would turn the whole buffer into dead letters
+		_, ok = t.firstFresh(c)
+		return ok && c.policy.MaxAttempts != 1
+	case a.Prefetch != 0:
+		_, _, ok = t.peekPrefetchable(c)
+	case c.isolation.until != 0:
+		_, ok = t.first(c)
+	default:
+		return true
 	}
-	from.failed = false
-	fresh, ok := t.firstIn(from)
-	if at.failed && (!ok || at.compareOrder(fresh) < 0) {
-		return at, true
-	}
-	return fresh, ok
+	return ok
 }
 
 // firstFresh returns a channel's first buffered element that has not failed.
@@ -40,17 +67,10 @@ func (t *Table) firstFresh(c channel) (position, bool) {
 	return t.firstIn(position{channel: c.number, rank: rank{priority: math.MaxInt32}})
 }
 
-// offersFresh reports whether a channel has an element for a receive with Arm.Fresh. If the policy allows only
-// one attempt, it has none, because a broken worker would turn the whole buffer into dead letters.
-func (t *Table) offersFresh(c channel) bool {
-	_, ok := t.firstFresh(c)
-	return ok && c.policy.MaxAttempts != 1
-}
-
 // takeFirst removes the first element, or the first fresh one, from a channel's buffer. The caller updates the
 // channel.
 func (t *Table) takeFirst(c channel, fresh bool) (position, element) {
-	at, ok := t.next(firstPosition(c.number))
+	at, ok := t.first(c)
 	if fresh {
 		at, ok = t.firstFresh(c)
 	}
@@ -58,7 +78,6 @@ func (t *Table) takeFirst(c channel, fresh bool) (position, element) {
 		panic("channel: the channel has fewer elements than it counts")
 	}
 	e, _ := t.buffered.Delete(at)
-	at.failed = at.failed || t.tracksJobs && e.attempts > 0 // it failed before the upgrade to core.VersionOfJobs
 	return at, e
 }
 
@@ -66,8 +85,9 @@ func (t *Table) takeFirst(c channel, fresh bool) (position, element) {
 // the buffer is empty.
 func (t *Table) lowestPriority(c channel) int32 {
 	lowest := int32(math.MaxInt32)
-	for _, failed := range [...]bool{true, false} {
-		if last, ok := t.buffered.Last(position{c.number, rank{math.MinInt32, failed}, math.MaxUint64}); ok && last.channel == c.number {
+	for _, r := range ranges {
+		r.priority = math.MinInt32
+		if last, ok := t.buffered.Last(position{c.number, r, math.MaxUint64}); ok && last.channel == c.number {
 			lowest = min(lowest, last.priority)
 		}
 	}

@@ -8,17 +8,43 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// This file manages elements that have been received but not yet acknowledged.
+// This file manages elements that have been received but not yet acknowledged. Each has an index in its hold, which
+// is 0 unless the hold is on a batch.
 
-// Held returns the result that Commit originally returned for a hold. It is used to respond to
+// deliver stores an element that has left the buffer. The caller updates the counts.
+func (t *Table) deliver(key deliveryKey, from position, e element) delivery {
+	d := delivery{rank: from.rank, sendNumber: from.sendNumber, element: e}
+	d.failed = d.failed || t.tracksJobs && d.attempts > 0 // it failed before the upgrade to core.VersionOfJobs
+	d.attempts++
+	if _, holds := t.deliveries.Put(key, d); holds {
+		panic("channel: the call holds an element already")
+	}
+	return d
+}
+
+// Held returns the result that Commit originally returned for a hold, without the backlog. It is used to respond to
 // retries.
 func (t *Table) Held(id core.ID, a core.Arm) core.Result {
 	c, _ := t.channels.Get(a.On)
-	d, ok := t.deliveries.Get(deliveryKey{c.number, id})
+	if a.Prefetch != 0 {
+		return t.heldBatch(id, c)
+	}
+	d, ok := t.deliveries.Get(deliveryKey{channel: c.number, id: id})
 	if !ok {
 		panic("channel: the call holds no element")
 	}
 	return d.result()
+}
+
+// deliveriesTo yields the elements that a call holds, with their indexes.
+func (t *Table) deliveriesTo(id core.ID, c channel) iter.Seq2[int64, delivery] {
+	return func(yield func(int64, delivery) bool) {
+		for key, d := range t.deliveries.Scan(deliveryKey{channel: c.number, id: id}) {
+			if key.channel != c.number || key.id != id || !yield(key.index, d) {
+				return
+			}
+		}
+	}
 }
 
 // Holders yields the calls that hold elements of a channel, in ID order. The table must not be
@@ -26,25 +52,27 @@ func (t *Table) Held(id core.ID, a core.Arm) core.Result {
 func (t *Table) Holders(obj core.Object) iter.Seq[core.ID] {
 	return func(yield func(core.ID) bool) {
 		c, _ := t.channels.Get(obj)
-		for key := range t.deliveries.Keys(deliveryKey{channel: c.number}) {
-			if key.channel != c.number || !yield(key.id) {
+		key, ok := t.deliveries.First(deliveryKey{channel: c.number})
+		for ok && key.channel == c.number && yield(key.id) {
+			key, ok = t.deliveries.First(deliveryKey{c.number, key.id, core.MaxBatch})
+		}
+	}
+}
+
+// Delivered yields the holder and the size in bytes of each unacknowledged element. The size includes any
+// dead-letter metadata.
+func (t *Table) Delivered() iter.Seq2[core.ID, int] {
+	return func(yield func(core.ID, int) bool) {
+		for key, d := range t.deliveries.All() {
+			if !yield(key.id, d.size()) {
 				return
 			}
 		}
 	}
 }
 
-// Delivered yields each call that holds an element, along with the element's size in bytes. The size
-// includes any dead-letter metadata.
-func (t *Table) Delivered() iter.Seq2[core.ID, int] {
-	return func(yield func(core.ID, int) bool) {
-		for key, d := range t.deliveries.All() {
-			if !yield(key.id, len(d.value)+d.dead.Size()) {
-				return
-			}
-		}
-	}
-}
+// NumDelivered returns the number of unacknowledged elements in all channels.
+func (t *Table) NumDelivered() int { return t.deliveries.Len() }
 
 // Release ends a hold and returns the element to its original position, regardless of how often it has
 // been delivered. State machine versions 4 and later use Fail instead.
@@ -52,22 +80,58 @@ func (t *Table) Release(id core.ID, a core.Arm, n int64) {
 	if n != 1 {
 		panic("channel: a hold is of one element")
 	}
-	c, d := t.takeDelivery(id, a.On)
-	t.putBack(a.On, c, d)
+	t.settle(id, a.On, []int64{0}, t.putBack)
 }
 
-// putBack returns an element to its original position.
-func (t *Table) putBack(obj core.Object, c channel, d delivery) {
-	t.buffered.Put(position{c.number, d.rank, d.sendNumber}, d.element)
-	c.buffered++
+// Ack permanently removes elements that a call holds.
+func (t *Table) Ack(id core.ID, obj core.Object, indexes []int64) {
+	t.settle(id, obj, indexes, func(c *channel, d delivery) {
+		t.recordProgress(c)
+		t.count(c, d.element, -1)
+	})
+}
+
+// Undeliver requeues elements that a call holds. They return to their original positions, and the delivery does not
+// count as an attempt. If lost is true, the receiver may have started them, so their next delivery is not prefetched.
+func (t *Table) Undeliver(id core.ID, obj core.Object, lost bool, indexes []int64) {
+	t.settle(id, obj, indexes, func(c *channel, d delivery) {
+		if d.removed {
+			t.count(c, d.element, -1)
+			return
+		}
+		d.attempts--
+		d.lost = d.lost || lost
+		t.putBack(c, d)
+	})
+}
+
+// settle takes elements out of a call's hold, and passes each of them to f. It then stores the channel.
+func (t *Table) settle(id core.ID, obj core.Object, indexes []int64, f func(*channel, delivery)) {
+	c, _ := t.channels.Get(obj)
+	for _, index := range indexes {
+		f(&c, t.takeDelivery(&c, id, index))
+	}
+	t.countDelivery(id, -int64(len(indexes)))
 	t.channels.Put(obj, c)
 }
 
-// Ack ends a hold and permanently removes its element.
-func (t *Table) Ack(id core.ID, obj core.Object) {
-	c, d := t.takeDelivery(id, obj)
-	t.recordProgress(&c)
-	t.putCounted(obj, c, d.element, -1)
+// takeDelivery removes and returns an element that a call holds. The caller stores the channel and calls countDelivery.
+func (t *Table) takeDelivery(c *channel, id core.ID, index int64) delivery {
+	d, ok := t.deliveries.Delete(deliveryKey{c.number, id, index})
+	if !ok {
+		panic("channel: the call holds no element")
+	}
+	if c.unacked--; c.isolation.sendNumber == d.sendNumber {
+		c.isolation = isolation{}
+	}
+	t.keepID(&d.element, d.sendNumber)
+	return d
+}
+
+// putBack returns an element to its original position. The caller stores the channel.
+func (t *Table) putBack(c *channel, d delivery) {
+	t.buffered.Put(position{c.number, d.rank, d.sendNumber}, d.element)
+	c.buffered++
 }
 
 // recordProgress records that a receiver has finished an element. The caller stores the channel.
@@ -75,19 +139,6 @@ func (t *Table) recordProgress(c *channel) {
 	if t.tracksJobs {
 		c.finished = t.wallTime
 	}
-}
-
-// takeDelivery removes and returns the delivery that a call holds. The caller stores the channel.
-func (t *Table) takeDelivery(id core.ID, obj core.Object) (channel, delivery) {
-	c, _ := t.channels.Get(obj)
-	d, ok := t.deliveries.Delete(deliveryKey{c.number, id})
-	if !ok {
-		panic("channel: the call holds no element")
-	}
-	c.unacked--
-	t.keepID(&d.element, d.sendNumber)
-	t.countDelivery(id, -1)
-	return c, d
 }
 
 // Deliveries returns the number of unacknowledged elements that a client holds.

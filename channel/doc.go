@@ -114,4 +114,27 @@
 //   - An element keeps its ID until it leaves its channel or becomes a dead letter, and an operator can
 //     remove it by that ID. A running element is removed when its attempt ends.
 //   - Dead letters that have failed in their dead-letter channel are listed and redriven first.
+//
+// E16. Prefetching, from version 12.
+//
+//   - A prefetch ([core.Arm.Prefetch]) is a nonblocking receive of a batch: the next elements of the buffer, under
+//     one hold. Each element has its own fencing token and attempt number. The batch ends at the requested count,
+//     or with the element that takes it to core.MaxPrefetchBytes.
+//   - The receiver acknowledges, fails or requeues the elements by index, with the same effects as for a single
+//     delivery. The hold ends with its last element.
+//   - If the hold ends earlier, its elements regain their positions and no attempt is counted, because the cluster
+//     cannot tell which of them have started. Unless the hold was unused, they count as lost.
+//   - A batch ends before a dead letter, and before an element whose last delivery was lost. An element that
+//     crashes its receivers therefore gets only one uncounted attempt. Nothing is prefetched if the policy allows
+//     only one attempt.
+//   - A delivery reports the backlog: the number of buffered elements, or 0 if a prefetch would probably fail.
+//
+// E17. Crashes, from version 12.
+//
+//   - A receiver crashes if it loses its session, and its last renewal was less than half a TTL after the delivery.
+//     That fails every element that it was running, although only one may be at fault.
+//   - After a crash, an element is a suspect if its previous delivery was lost too, or if it has only one attempt
+//     left. It remains a suspect until its next attempt ends.
+//   - While a suspect is running, receivers skip the other suspects, but for at most the TTL of its session. By then,
+//     the session has either survived the element or is unresponsive (rule E15).
 package channel

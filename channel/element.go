@@ -11,10 +11,24 @@ import (
 
 // This file defines the records that store elements.
 
-// A rank selects an element's place in the buffer, together with its send number.
+// A rank selects an element's place in the buffer, together with its send number. Its flags are always false before
+// core.VersionOfJobs.
 type rank struct {
 	priority int32
-	failed   bool // an attempt has failed; always false before core.VersionOfJobs
+	failed   bool // an attempt has failed
+	suspect  bool // see suspect.go; implies failed and lost
+	lost     bool // the last delivery ended with a lost session; this does not affect the order
+}
+
+// rangeIndex returns the index of the rank's range in ranges.
+func (r rank) rangeIndex() int {
+	switch {
+	case r.suspect:
+		return 0
+	case r.failed:
+		return 1
+	}
+	return 2
 }
 
 // A position is the key of a buffered element. See buffer.go for the order of the keys.
@@ -24,18 +38,15 @@ type position struct {
 	sendNumber uint64
 }
 
-// Compare orders positions by channel, puts failed elements first, and then uses the delivery order.
+// Compare orders positions by channel, then by range, and then in delivery order.
 func (a position) Compare(b position) int {
 	if c := cmp.Compare(a.channel, b.channel); c != 0 {
 		return c
 	}
-	switch {
-	case a.failed == b.failed:
+	if a.failed == b.failed && a.suspect == b.suspect {
 		return a.compareOrder(b)
-	case a.failed:
-		return -1
 	}
-	return 1
+	return cmp.Compare(a.rangeIndex(), b.rangeIndex())
 }
 
 // compareOrder orders a channel's positions for delivery: by descending priority, then by send number.
@@ -48,7 +59,7 @@ func (a position) compareOrder(b position) int {
 
 // firstPosition returns the lower bound of a channel's positions.
 func firstPosition(channel uint64) position {
-	return position{channel: channel, rank: rank{math.MaxInt32, true}}
+	return position{channel: channel, rank: rank{priority: math.MaxInt32, failed: true, suspect: true}}
 }
 
 // An element is a value that was sent on a channel.
@@ -89,14 +100,18 @@ type withheldElement struct {
 type deliveryKey struct {
 	channel uint64
 	id      core.ID
+	index   int64 // 0 unless the call holds a batch
 }
 
-// Compare orders keys by channel and call.
+// Compare orders keys by channel, call and index.
 func (a deliveryKey) Compare(b deliveryKey) int {
 	if c := cmp.Compare(a.channel, b.channel); c != 0 {
 		return c
 	}
-	return a.id.Compare(b.id)
+	if a.id != b.id {
+		return a.id.Compare(b.id)
+	}
+	return cmp.Compare(a.index, b.index)
 }
 
 // A delivery is an unacknowledged element and its position in the channel.
@@ -107,6 +122,8 @@ type delivery struct {
 	element
 }
 
+func (d delivery) size() int { return len(d.value) + d.dead.Size() }
+
 func (d delivery) result() core.Result {
 	return core.Result{Code: core.Granted, Value: d.attempts, Data: d.value, DeadLetter: d.dead}
 }
@@ -115,23 +132,35 @@ func (d delivery) result() core.Result {
 const (
 	flagFailed = 1 << (32 + iota)
 	flagRemoved
+	flagSuspect
+	flagLost
 )
 
 func (r rank) encode() int64 {
+	n := int64(r.priority)
 	if r.failed {
-		return int64(r.priority) + flagFailed
+		n += flagFailed
 	}
-	return int64(r.priority)
+	if r.suspect {
+		n += flagSuspect
+	}
+	if r.lost {
+		n += flagLost
+	}
+	return n
 }
 
-// decodeRank decodes a rank, and returns the flags that were added to it. It accepts only the given flags.
+// decodeRank decodes a rank, and returns the flags that were added to it. It accepts the rank's own flags and the
+// given ones.
 func decodeRank(d *wire.Decoder, allowed int64) (r rank, flags int64) {
 	n := d.Int()
 	r.priority = int32(n)
-	if flags = n - int64(r.priority); flags&^allowed != 0 {
+	if flags = n - int64(r.priority); flags&^(allowed|flagFailed|flagSuspect|flagLost) != 0 {
 		d.Fail("a priority is out of range")
 	}
-	r.failed = flags&flagFailed != 0
+	if r.failed, r.suspect, r.lost = flags&flagFailed != 0, flags&flagSuspect != 0, flags&flagLost != 0; r.suspect && !r.failed {
+		d.Fail("a suspect that has not failed")
+	}
 	return r, flags
 }
 
@@ -142,7 +171,7 @@ func (a position) Append(b []byte) []byte {
 
 func decodePosition(d *wire.Decoder) position {
 	channel := d.Uint(math.MaxUint64)
-	r, _ := decodeRank(d, flagFailed)
+	r, _ := decodeRank(d, 0)
 	return position{channel, r, d.Uint(math.MaxUint64)}
 }
 
@@ -199,8 +228,27 @@ func (w withheldElement) Append(b []byte) []byte {
 	return w.element.Append(wire.AppendInt(b, w.encode()))
 }
 
+// indexFollows begins the encoding of a deliveryKey whose index is not 0. No channel has this number.
+const indexFollows uint64 = 0
+
 // Append appends the encoding of the key to b.
-func (a deliveryKey) Append(b []byte) []byte { return a.id.Append(wire.AppendUint(b, a.channel)) }
+func (a deliveryKey) Append(b []byte) []byte {
+	if a.index != 0 {
+		b = wire.AppendUint(wire.AppendUint(b, indexFollows), uint64(a.index))
+	}
+	return a.id.Append(wire.AppendUint(b, a.channel))
+}
+
+func decodeDeliveryKey(d *wire.Decoder) deliveryKey {
+	key := deliveryKey{channel: d.Uint(math.MaxUint64)}
+	if key.channel == indexFollows {
+		if key.index, key.channel = int64(d.Uint(core.MaxBatch-1)), d.Uint(math.MaxUint64); key.index == 0 {
+			d.Fail("a delivery without the index that it announces")
+		}
+	}
+	key.id = core.DecodeID(d)
+	return key
+}
 
 // Append appends the encoding of the delivery to b.
 func (d delivery) Append(b []byte) []byte {

@@ -17,6 +17,8 @@ type Attempt struct {
 	Permanent  bool // the element becomes a dead letter; the channel must have a dead-letter channel
 	OverLimit  bool // the job failed because of a limit of the cluster, so the attempt does not count
 	OmitReason bool // the cluster has no room to store the reason with a dead letter
+	Lost       bool // the receiver lost its session
+	Crashed    bool // the receiver lost its session soon after the delivery
 }
 
 // A Failure is a channel's latest failed attempt.
@@ -26,22 +28,29 @@ type Failure struct {
 	Time    int64          // in Unix milliseconds; 0 if unknown
 }
 
-// TrackJobs enables rule E15. The state machine calls it at core.VersionOfJobs.
+// TrackJobs enables rules E15 to E17. The state machine calls it at core.VersionOfJobs.
 func (t *Table) TrackJobs() { t.tracksJobs = true }
 
-// Fail ends the hold that an arm acquired, and reports whether its element became a dead letter. Such an
+// Fail ends the attempt of an element that an arm acquired, and reports whether it became a dead letter. Such an
 // element is set aside for MoveDeadLetters. Any other element is delayed by its backoff.
 //
 // Without a backoff, the element keeps its position after its first failure, unless the arm has Fresh set. After
 // later ones, it moves to the back of the buffer regardless of its priority, so that it cannot block the others.
-func (t *Table) Fail(id core.ID, a core.Arm, how Attempt) (dead bool) {
-	c, d := t.takeDelivery(id, a.On)
+func (t *Table) Fail(id core.ID, a core.Arm, index int64, how Attempt) (dead bool) {
+	c, _ := t.channels.Get(a.On)
+	d := t.takeDelivery(&c, id, index)
+	t.countDelivery(id, -1)
+	if d.removed {
+		t.putCounted(a.On, c, d.element, -1)
+		return false
+	}
 	attempt, counts := d.attempts, !how.OverLimit || how.Permanent
 	if !counts {
 		d.attempts--
 	}
 	if t.tracksJobs {
 		d.failed = true
+		c.markLost(&d, how)
 		t.recordFailure(a.On, id.Session, how)
 	}
 	switch p := c.policy; {
@@ -51,23 +60,17 @@ func (t *Table) Fail(id core.ID, a core.Arm, how Attempt) (dead bool) {
 	case p.Backoff > 0:
 		t.delay(&c, d.rank, d.element, backoff(p, attempt))
 	case attempt > 1 || !counts:
-		t.moveBehind(&c, d, min(d.priority, t.lowestPriority(c)))
+		d.priority = min(d.priority, t.lowestPriority(c))
+		fallthrough
 	case a.Fresh: // in a burst of failures, the jobs behind it would otherwise wait for a second attempt
-		t.moveBehind(&c, d, d.priority)
+		c.lastSend++
+		d.sendNumber = c.lastSend
+		t.putBack(&c, d)
 	default:
-		t.putBack(a.On, c, d)
-		return false
+		t.putBack(&c, d)
 	}
 	t.channels.Put(a.On, c)
 	return false
-}
-
-// moveBehind returns an element to the buffer, behind all others of the given priority. The caller stores the
-// channel.
-func (t *Table) moveBehind(c *channel, d delivery, priority int32) {
-	c.lastSend++
-	c.buffered++
-	t.buffered.Put(position{c.number, rank{priority, d.failed}, c.lastSend}, d.element)
 }
 
 // recordFailure replaces a channel's latest failure.

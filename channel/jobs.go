@@ -26,6 +26,7 @@ type Cursor struct {
 	State JobState
 	Major int64  // the holder's session, the negated priority, or the due time
 	Minor uint64 // the holder's seq, or the send number
+	Index int64  // the index in the holder's batch
 }
 
 // A Job describes an element.
@@ -37,6 +38,7 @@ type Job struct {
 	Attempts int64 // includes the running attempt
 	Failed   bool  // an attempt has failed, even if it did not count
 	Removed  bool  // a running job that will not be retried; see Remove
+	Withheld bool  // a ready suspect that waits for another suspect to finish
 	Since    int64 // when it first became ready, or a dead letter, in Unix milliseconds; 0 if unknown
 	Dead     *core.DeadLetter
 }
@@ -79,11 +81,11 @@ func (t *Table) runningJobs(c channel, from Cursor, yield func(Job) bool) bool {
 	if from.State > Running {
 		return true
 	}
-	for key, d := range t.deliveries.Scan(deliveryKey{c.number, (&Job{Cursor: from}).Holder()}) {
+	for key, d := range t.deliveries.Scan(deliveryKey{c.number, (&Job{Cursor: from}).Holder(), from.Index}) {
 		if key.channel != c.number {
 			break
 		}
-		j := d.job(Cursor{Running, int64(key.id.Session), uint64(key.id.Seq)}, position{c.number, d.rank, d.sendNumber})
+		j := d.job(Cursor{Running, int64(key.id.Session), uint64(key.id.Seq), key.index}, position{c.number, d.rank, d.sendNumber})
 		if j.Removed = d.removed; !yield(j) {
 			return false
 		}
@@ -98,10 +100,13 @@ func (t *Table) readyJobs(c channel, from Cursor, yield func(Job) bool) bool {
 	} else if from.State == Ready && from.Minor != 0 {
 		start.priority, start.sendNumber = int32(-from.Major), from.Minor
 	}
-	for at, ok := t.next(start); ok; at, ok = t.next(position{at.channel, at.rank, at.sendNumber + 1}) {
-		if e, _ := t.buffered.Get(at); !yield(e.job(Cursor{Ready, -int64(at.priority), at.sendNumber}, at)) {
+	for at, ok := t.next(start); ok; at, ok = t.next(start) {
+		e, _ := t.buffered.Get(at)
+		j := e.job(Cursor{State: Ready, Major: -int64(at.priority), Minor: at.sendNumber}, at)
+		if j.Withheld = at.suspect && c.isolation.until != 0; !yield(j) {
 			return false
 		}
+		start.priority, start.sendNumber = at.priority, at.sendNumber+1
 	}
 	return true
 }
@@ -114,7 +119,7 @@ func (t *Table) withheldJobs(c channel, from Cursor, yield func(Job) bool) bool 
 		start.until, start.sendNumber = core.Never, from.Minor
 	}
 	for key, w := range t.withheld.Scan(start) {
-		at := Cursor{Delayed, int64(key.until), key.sendNumber}
+		at := Cursor{State: Delayed, Major: int64(key.until), Minor: key.sendNumber}
 		if key.until == core.Never {
 			at.State = SetAside
 		}
@@ -126,8 +131,8 @@ func (t *Table) withheldJobs(c channel, from Cursor, yield func(Job) bool) bool 
 }
 
 // Remove permanently removes the element with an ID from Jobs, and returns the state that it was in, or 0 if
-// there is no such element. A running element stays with its receiver, and is removed when its attempt ends;
-// see DropRemoved. Remove may read all of the channel's elements.
+// there is no such element. A running element stays with its receiver, and is removed when its attempt ends.
+// Remove may read all of the channel's elements.
 func (t *Table) Remove(obj core.Object, id ElementID) JobState {
 	c, ok := t.channels.Get(obj)
 	if !ok || c.number != id.Channel {
@@ -173,15 +178,4 @@ func find[K, V any](records iter.Seq2[K, V], idOf func(K, V) ElementID, id Eleme
 		}
 	}
 	return key, value, false
-}
-
-// DropRemoved ends a hold if Remove was called for its element, and reports whether it did.
-func (t *Table) DropRemoved(id core.ID, obj core.Object) bool {
-	c, _ := t.channels.Get(obj)
-	d, _ := t.deliveries.Get(deliveryKey{c.number, id})
-	if d.removed {
-		c, _ = t.takeDelivery(id, obj)
-		t.putCounted(obj, c, d.element, -1)
-	}
-	return d.removed
 }

@@ -65,7 +65,7 @@ func TestCursorOutlivesItsJob(t *testing.T) {
 	for i, job := range all {
 		tab := tab.Copy()
 		if tab.Remove(object("c"), job.ID) == channel.Running {
-			tab.DropRemoved(job.Holder(), object("c"))
+			tab.Undeliver(job.Holder(), object("c"), false, single)
 		}
 		if rest := slices.Collect(tab.Jobs(object("c"), job.Cursor)); !slices.Equal(rest, all[i+1:]) {
 			t.Errorf("after job %d, the jobs are %+v, want %+v", i, rest, all[i+1:])
@@ -89,7 +89,7 @@ func TestReasonOfFullCluster(t *testing.T) {
 		{channel.Attempt{Reason: "short", OmitReason: true}, "short"},
 	} {
 		tab.Commit(id(1), recvAck("c", 1), 0, nil)
-		tab.Fail(id(1), recvAck("c", 1), step.how)
+		tab.Fail(id(1), recvAck("c", 1), 0, step.how)
 		if got := tab.Queue(object("c")).LastFailure.Reason; got != step.want {
 			t.Errorf("after %+v, the reason is %q, want %q", step.how, got, step.want)
 		}
@@ -102,7 +102,7 @@ func TestEqualDeadLettersShareMemory(t *testing.T) {
 	for range 2 {
 		tab.Commit(id(1), send("c", "", 2), 0, nil)
 		tab.Commit(id(1), recvAck("c", 2), 0, nil)
-		tab.Fail(id(1), recvAck("c", 2), channel.Attempt{Reason: "why"})
+		tab.Fail(id(1), recvAck("c", 2), 0, channel.Attempt{Reason: "why"})
 	}
 	tab.MoveDeadLetters(object("dead"))
 	restored, err := restore(saved(t, tab.Save))

@@ -221,7 +221,7 @@ func (c *comparison) commit(t *rapid.T, seen situations, id core.ID, a core.Arm,
 			seen["returned element received before later one"]++
 		}
 	}
-	got, want := c.table.Commit(id, a, priority, peer), c.model.commit(id, a, priority, peer)
+	got, want := c.table.Commit(id, a, priority, peer), c.model.commit(id, a, priority, peer, c.tracksJobs)
 	if got != want {
 		t.Fatalf("Commit(%+v) with priority %d returned %+v, want %+v", a, priority, got, want)
 	}
@@ -245,13 +245,12 @@ func (c *comparison) endHold(t *rapid.T, seen situations) {
 	ch := c.model.find(h.obj)
 	e := ch.elements[ch.heldBy(h.id)]
 	switch how := rapid.IntRange(0, 4).Draw(t, "how"); {
-	case how > 0 && c.table.DropRemoved(h.id, h.obj) != e.removed:
-		t.Fatalf("DropRemoved is wrong about %+v", e)
 	case how > 0 && e.removed:
+		c.table.Fail(h.id, recvAck(h.obj.Name, core.AnyCapacity), 0, channel.Attempt{})
 		c.model.ack(h.id, h.obj)
 		seen["removed element dropped"]++
 	case how == 0:
-		c.table.Ack(h.id, h.obj)
+		c.table.Ack(h.id, h.obj, single)
 		c.model.ack(h.id, h.obj)
 		seen["acknowledged"]++
 	case how < 4:
@@ -263,7 +262,7 @@ func (c *comparison) endHold(t *rapid.T, seen situations) {
 		}
 		a := recvAck(h.obj.Name, core.AnyCapacity)
 		a.Fresh = c.tracksJobs && rapid.Bool().Draw(t, "fresh")
-		c.table.Fail(h.id, a, channel.Attempt{Reason: e.value, OverLimit: how == 3})
+		c.table.Fail(h.id, a, 0, channel.Attempt{Reason: e.value, OverLimit: how == 3})
 		c.model.fail(h.id, a, how == 3, c.tracksJobs)
 	case !c.tracksJobs: // only the earliest versions use Release
 		c.table.Release(h.id, recvAck(h.obj.Name, core.AnyCapacity), 1)
@@ -326,7 +325,7 @@ func (c *comparison) delete(t *rapid.T, seen situations, obj core.Object) {
 
 func (c *comparison) compare(t *rapid.T) {
 	tab, holds := &c.table, c.model.holds()
-	isHeld := func(id core.ID, obj core.Object) bool { return slices.Contains(holds, modelHold{id, obj}) }
+	isHeld := func(id core.ID, obj core.Object, _ int64) bool { return slices.Contains(holds, modelHold{id, obj}) }
 	if faults := tab.Check(isHeld, len(holds)); len(faults) > 0 {
 		t.Fatal(faults)
 	}
@@ -389,10 +388,10 @@ func (c *comparison) receiveAll(t *rapid.T) {
 	}
 	for _, ch := range c.model {
 		for a := recvAck(ch.obj.Name, core.AnyCapacity); ch.next(a) >= 0; {
-			if got, want := c.table.Commit(id(1), a, 0, nil), c.model.commit(id(1), a, 0, nil); got != want {
+			if got, want := c.table.Commit(id(1), a, 0, nil), c.model.commit(id(1), a, 0, nil, c.tracksJobs); got != want {
 				t.Fatalf("the next element of %v is %+v, want %+v", ch.obj, got, want)
 			}
-			c.table.Ack(id(1), ch.obj)
+			c.table.Ack(id(1), ch.obj, single)
 			c.model.ack(id(1), ch.obj)
 		}
 	}

@@ -81,7 +81,7 @@ func (s snapshot) records() [][]byte {
 }
 
 func TestCheckFindsDamage(t *testing.T) {
-	heldBy1 := func(call core.ID, _ core.Object) bool { return call == id(1) }
+	heldBy1 := func(call core.ID, _ core.Object, _ int64) bool { return call == id(1) }
 	for name, c := range map[string]struct {
 		damage func(s *snapshot)
 		want   string // part of the error; "" for none
@@ -111,7 +111,7 @@ func TestCheckFindsDamage(t *testing.T) {
 		}, "J6: element 9 of {channel c} has 65537 bytes"},
 		"channel number too high":      {func(s *snapshot) { s.lastNumber = 6 }, "J10: {channel c} has number 7"},
 		"two channels with one number": {func(s *snapshot) { s.secondChannel = true }, "J10: {channel d} has number 7"},
-		"channel number 0":             {func(s *snapshot) { s.number, s.elementsOf = 0, 0 }, "J10: {channel c} has number 0"},
+		"channel number 0":             {func(s *snapshot) { s.number = 0 }, "J10: {channel c} has number 0"},
 	} {
 		s := validSnapshot()
 		c.damage(&s)

@@ -83,14 +83,6 @@ func backoff(p core.RetryPolicy, attempt int64) int64 {
 	return min(pause, longest)
 }
 
-// Undeliver requeues an element that was delivered to a client but never used. The element returns to
-// its original position, and the delivery does not count as an attempt.
-func (t *Table) Undeliver(id core.ID, obj core.Object) {
-	c, d := t.takeDelivery(id, obj)
-	d.attempts--
-	t.putBack(obj, c, d)
-}
-
 // delay hides an element from receivers for the given number of nanoseconds. The caller must store the
 // channel.
 func (t *Table) delay(c *channel, r rank, e element, nanos int64) {
@@ -99,11 +91,11 @@ func (t *Table) delay(c *channel, r rank, e element, nanos int64) {
 	t.withheld.Put(withheldKey{c.number, t.now + core.Clock(nanos), c.lastSend}, withheldElement{r, e})
 }
 
-// DueAt returns the time at which a channel's next delayed element becomes available or its next step is due,
-// whichever is earlier. It returns Never if there is neither.
+// DueAt returns the time at which a channel's next delayed element becomes available, its next step is due or its
+// isolation ends, whichever is earliest. It returns Never if there is no such event.
 func (t *Table) DueAt(obj core.Object) core.Clock {
 	obj, c := t.lookUp(obj)
-	at := cmp.Or(c.resumeAt, core.Never)
+	at := min(cmp.Or(c.resumeAt, core.Never), cmp.Or(c.isolation.until, core.Never))
 	if c.delayed == 0 || isInTrash(obj) {
 		return at
 	}

@@ -51,8 +51,8 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	}
 	defer t.CountDeliveries()
 	return t.deliveries.Restore(take, func(d *wire.Decoder) (deliveryKey, delivery) {
-		key := deliveryKey{d.Uint(math.MaxUint64), core.DecodeID(d)}
-		r, flags := decodeRank(d, flagFailed|flagRemoved)
+		key := decodeDeliveryKey(d)
+		r, flags := decodeRank(d, flagRemoved)
 		return key, delivery{r, flags&flagRemoved != 0, d.Uint(math.MaxUint64), t.decodeElement(d)}
 	})
 }
@@ -69,7 +69,7 @@ func (t *Table) RestoreWithheld(take func() (*wire.Decoder, error)) error {
 	}
 	return t.withheld.Restore(take, func(d *wire.Decoder) (withheldKey, withheldElement) {
 		key := withheldKey{d.Uint(math.MaxUint64), core.Clock(d.Int()), d.Uint(math.MaxUint64)}
-		r, _ := decodeRank(d, flagFailed)
+		r, _ := decodeRank(d, 0)
 		return key, withheldElement{r, t.decodeElement(d)}
 	})
 }

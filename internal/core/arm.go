@@ -20,6 +20,10 @@ type Arm struct {
 	// cleared once that has happened.
 	Notify bool
 
+	// Prefetch, unless it is 0, requests a batch of up to this many elements (rule E16). It requires Ack, and must be
+	// the only arm of a nonblocking call.
+	Prefetch uint16
+
 	N     int64  // semaphore permits or limiter tokens; 1 for all other kinds
 	Limit int64  // semaphore limit (0 uses the stored limit), channel capacity or limiter burst
 	Rate  Rate   // limiter refill rate

@@ -43,6 +43,9 @@ func AppendArms(b []byte, arms []Arm) []byte {
 		if a.Rate != 0 || a.After != 0 {
 			b = wire.AppendInt(wire.AppendUint(b, a.Rate), a.After)
 		}
+		if a.Prefetch != 0 {
+			b = wire.AppendUint(b, a.Prefetch)
+		}
 	}
 	return b
 }
@@ -59,7 +62,8 @@ const (
 	flagTimed // a rate and a delay follow
 	flagNotify
 	flagFresh
-	allFlags = flagShared | flagValue | flagSend | flagRecv | flagAck | flagCodec | flagDelegated | flagTimed | flagNotify | flagFresh
+	flagPrefetch // a count follows
+	allFlags     = 1<<iota - 1
 )
 
 func (a Arm) flags() (f uint16) {
@@ -87,6 +91,9 @@ func (a Arm) flags() (f uint16) {
 	}
 	if a.Fresh {
 		f |= flagFresh
+	}
+	if a.Prefetch != 0 {
+		f |= flagPrefetch
 	}
 	if a.Delegated {
 		f |= flagDelegated
@@ -120,6 +127,11 @@ func decodeArm(d *wire.Decoder) Arm {
 	if f&flagTimed != 0 {
 		if a.Rate, a.After = Rate(d.Uint(maxUint)), d.Int(); a.Rate == 0 && a.After == 0 {
 			d.Fail("an arm without the rate or delay that it announces")
+		}
+	}
+	if f&flagPrefetch != 0 {
+		if a.Prefetch = uint16(d.Uint(1<<16 - 1)); a.Prefetch == 0 {
+			d.Fail("an arm without the count that it announces")
 		}
 	}
 	return a

@@ -40,8 +40,9 @@ const (
 	// VersionOfBacklogs, it is also the maximum capacity.
 	DefaultCapacity = 65_536
 
-	MaxBatch      = 1_024     // elements in one bulk send
-	MaxBatchBytes = 256 << 10 // total size of those elements
+	MaxBatch         = 1_024     // elements in one bulk send or prefetch
+	MaxBatchBytes    = 256 << 10 // total size of the elements in a bulk send
+	MaxPrefetchBytes = 1 << 20   // total size of the elements in a prefetch, without the last one
 )
 
 // ValidName reports whether name is a valid object name: 1 to MaxName bytes of UTF-8 without control

@@ -32,6 +32,16 @@ type Result struct {
 	Data  string // received element, or result of a once
 
 	DeadLetter *DeadLetter // set if an element that awaits acknowledgement is a dead letter
+
+	// For a prefetch, Batch replaces Value and Data. It is a pointer, so that results stay small and comparable.
+	Batch   *[]Prefetched
+	Backlog int32 // for a hold on a channel: an estimate of how many more elements can be prefetched
+}
+
+// Prefetched is an element of a batch (rule E16).
+type Prefetched struct {
+	Data    string
+	Attempt int64
 }
 
 // CodecDiffers is the Value of a Mismatch result when the request's codec differs from the object's.

@@ -73,4 +73,5 @@ const (
 	VersionOfBacklogs     = 12 // raises the maximum capacity of a channel, and adds SetChannelLimit (rule E7)
 	VersionOfJobs         = 12 // tracks failed jobs; adds Arm.Fresh, Op.OverLimit, Op.OmitReason and RemoveJob (rule E15)
 	VersionOfJobWaits     = 12 // a client may exceed its quota of waits by the number of jobs that it holds (rule Q7)
+	VersionOfPrefetch     = 12 // adds Arm.Prefetch, and isolates jobs that may crash their workers (rules E16 and E17)
 )

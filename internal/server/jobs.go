@@ -22,8 +22,8 @@ import (
 const (
 	jobPageBytes = 512 << 10 // the last job of a page may exceed it
 
-	elementIDFormat = "%d-%d"    // a channel.ElementID
-	cursorFormat    = "%d.%d.%d" // a channel.Cursor
+	elementIDFormat = "%d-%d"       // a channel.ElementID
+	cursorFormat    = "%d.%d.%d.%d" // a channel.Cursor
 )
 
 func formatElementID(id channel.ElementID) string {
@@ -57,7 +57,7 @@ func (s *usageService) ListJobs(ctx context.Context, req *coordv1.ListJobsReques
 			break
 		}
 		if len(out.Jobs) == size || bytes > jobPageBytes {
-			out.NextPageToken = fmt.Sprintf(cursorFormat, j.State, j.Major, j.Minor)
+			out.NextPageToken = fmt.Sprintf(cursorFormat, j.State, j.Major, j.Minor, j.Index)
 			break
 		}
 		job := jobOf(&j, showElements)
@@ -76,7 +76,7 @@ func parseCursor(action string, req *coordv1.ListJobsRequest) (channel.Cursor, e
 	if req.GetPageToken() == "" {
 		return from, nil
 	}
-	_, err := fmt.Sscanf(req.GetPageToken(), cursorFormat+"\n", &from.State, &from.Major, &from.Minor)
+	_, err := fmt.Sscanf(req.GetPageToken(), cursorFormat+"\n", &from.State, &from.Major, &from.Minor, &from.Index)
 	if err != nil || from.State < channel.Running || from.State > channel.SetAside || state != 0 && from.State != channel.JobState(state) {
 		return from, wrongPageToken(action)
 	}

@@ -150,7 +150,7 @@ func TestFreshOnlySkipsFailedJobs(t *testing.T) {
 		s.do(`SendAll name:"c" capacity:9 elements:["bad", "1", "2", "3"]`)
 		s.do(`Receive request_id:"1" name:"c" acknowledge:true`)
 		s.do(`Nack delivery:"1"`)
-		s.want(`Receive name:"c" acknowledge:true fresh_only:true`, `element:"1" attempt:1`)
+		s.want(`Receive name:"c" acknowledge:true fresh_only:true`, `element:"1" attempt:1 backlog:3`)
 		s.want(`Select `+arm, `data:"2" attempt:1`)
 		if o := n.newStreamClient(1).wantOp(`wait{`+arm+`}`, coordv1.Code_CODE_GRANTED); string(o.GetData()) != "3" {
 			s.t.Errorf("the stream has received %v", o)

@@ -50,7 +50,9 @@ func (n *node) finishUpgrade() {
 // released nodes depend on them.
 func TestFeaturesAreProposedFromTheirVersion(t *testing.T) {
 	features := []string{
-		"RemoveJob", "fresh", "fresh on a stream", "over limit", "over limit on a stream",
+		"RemoveJob", "fresh", "fresh on a stream",
+		"prefetch", "prefetch on a stream", "indexes", "indexes on a stream", "unused", "unused on a stream",
+		"over limit", "over limit on a stream",
 		"large capacity", "large capacity on a stream", "unfinished on a stream",
 	}
 	runEach(t, map[string]uint64{"older peer": 11, "same peer": 12, "newer peer": 13}, func(t *testing.T, version uint64) {
@@ -68,12 +70,16 @@ func TestFeaturesAreProposedFromTheirVersion(t *testing.T) {
 // requestFeatures ignores errors, because only the effect on the log matters.
 func (n *node) requestFeatures() {
 	s, c := newScript(n.t, n.conn), n.newStreamClient(1)
-	for _, options := range []string{`capacity:1 fresh_only:true`, `capacity:65537`} {
+	for _, options := range []string{`capacity:1 fresh_only:true`, `capacity:65537`, `capacity:1 prefetch:2`} {
 		s.park(`Receive name:"c" acknowledge:true try:true ` + options)
 		c.send(parseText(n.t, new(coordv1.Op), `wait{try:true arms{kind:KIND_CHAN name:"c" side:SIDE_RECEIVE acknowledge:true `+strings.Replace(options, "capacity", "limit", 1)+`}}`))
 	}
 	s.park(`Nack delivery:"d" over_limit:true`)
 	c.send(parseText(n.t, new(coordv1.Op), `nack{target:1 over_limit:true}`))
+	for _, options := range []string{`indexes:[1]`, `unused:true`} {
+		s.park(`Nack delivery:"d" ` + options)
+		c.send(parseText(n.t, new(coordv1.Op), `nack{target:1 `+options+`}`))
+	}
 	c.send(parseText(n.t, new(coordv1.Op), `add{name:"g" delta:-1 unfinished:true}`))
 	_, _ = coordv1.NewUsageServiceClient(n.conn).RemoveJob(n.t.Context(), &coordv1.RemoveJobRequest{Name: "c", Id: "1-1"})
 	synctest.Wait()
@@ -85,9 +91,12 @@ func (n *node) loggedFeatures() map[string]bool {
 	note := func(feature string, used bool) { found[feature] = found[feature] || used }
 	noteOp := func(op *machine.Op, where string) {
 		note("over limit"+where, op.OverLimit)
+		note("indexes"+where, len(op.Slots) > 0)
+		note("unused"+where, op.Unused)
 		note("unfinished"+where, op.Unfinished)
 		for _, a := range op.Wait.Arms {
 			note("fresh"+where, a.Fresh)
+			note("prefetch"+where, a.Prefetch != 0)
 			note("large capacity"+where, a.Limit > 65_536)
 		}
 	}

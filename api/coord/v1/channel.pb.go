@@ -365,7 +365,9 @@ type ReceiveRequest struct {
 	// A note that explains the call's purpose to other users. Limited to 4 KiB.
 	Note string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
 	// See Arm.fresh_only. Below cluster version 12, the call fails with UNFIT.
-	FreshOnly     bool `protobuf:"varint,11,opt,name=fresh_only,json=freshOnly,proto3" json:"fresh_only,omitempty"`
+	FreshOnly bool `protobuf:"varint,11,opt,name=fresh_only,json=freshOnly,proto3" json:"fresh_only,omitempty"`
+	// See Arm.prefetch. Requires `acknowledge` and `try`. Below cluster version 12, the call fails with UNFIT.
+	Prefetch      int32 `protobuf:"varint,12,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -477,6 +479,13 @@ func (x *ReceiveRequest) GetFreshOnly() bool {
 	return false
 }
 
+func (x *ReceiveRequest) GetPrefetch() int32 {
+	if x != nil {
+		return x.Prefetch
+	}
+	return 0
+}
+
 type ReceiveResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Element []byte                 `protobuf:"bytes,1,opt,name=element,proto3" json:"element,omitempty"`
@@ -488,7 +497,13 @@ type ReceiveResponse struct {
 	// channel with acknowledgement enabled.
 	DeadLetter *DeadLetter `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// See LockResponse.waited_for.
-	WaitedFor     string `protobuf:"bytes,5,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
+	WaitedFor string `protobuf:"bytes,5,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
+	// See Outcome.backlog.
+	Backlog int32 `protobuf:"varint,6,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	// See Outcome.batch. A prefetch returns this field and `attempts` instead of `element` and `attempt`.
+	Batch [][]byte `protobuf:"bytes,7,rep,name=batch,proto3" json:"batch,omitempty"`
+	// The delivery attempt of each element in `batch`.
+	Attempts      []int32 `protobuf:"varint,8,rep,packed,name=attempts,proto3" json:"attempts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -558,13 +573,36 @@ func (x *ReceiveResponse) GetWaitedFor() string {
 	return ""
 }
 
+func (x *ReceiveResponse) GetBacklog() int32 {
+	if x != nil {
+		return x.Backlog
+	}
+	return 0
+}
+
+func (x *ReceiveResponse) GetBatch() [][]byte {
+	if x != nil {
+		return x.Batch
+	}
+	return nil
+}
+
+func (x *ReceiveResponse) GetAttempts() []int32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return nil
+}
+
 type AcknowledgeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	// The request ID of the Receive call.
 	Delivery string `protobuf:"bytes,2,opt,name=delivery,proto3" json:"delivery,omitempty"`
 	// Identifies this call, so that it can be retried safely.
-	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// See Acknowledge.indexes.
+	Indexes       []int32 `protobuf:"varint,4,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +656,13 @@ func (x *AcknowledgeRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *AcknowledgeRequest) GetIndexes() []int32 {
+	if x != nil {
+		return x.Indexes
+	}
+	return nil
 }
 
 type AcknowledgeResponse struct {
@@ -989,7 +1034,11 @@ type NackRequest struct {
 	// caller keeps the element.
 	Permanent bool `protobuf:"varint,5,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	// See Nack.over_limit.
-	OverLimit     bool `protobuf:"varint,6,opt,name=over_limit,json=overLimit,proto3" json:"over_limit,omitempty"`
+	OverLimit bool `protobuf:"varint,6,opt,name=over_limit,json=overLimit,proto3" json:"over_limit,omitempty"`
+	// See Nack.indexes.
+	Indexes []int32 `protobuf:"varint,7,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
+	// See Nack.unused.
+	Unused        bool `protobuf:"varint,8,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1062,6 +1111,20 @@ func (x *NackRequest) GetPermanent() bool {
 func (x *NackRequest) GetOverLimit() bool {
 	if x != nil {
 		return x.OverLimit
+	}
+	return false
+}
+
+func (x *NackRequest) GetIndexes() []int32 {
+	if x != nil {
+		return x.Indexes
+	}
+	return nil
+}
+
+func (x *NackRequest) GetUnused() bool {
+	if x != nil {
+		return x.Unused
 	}
 	return false
 }
@@ -1390,7 +1453,7 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"\x05delay\x18\b \x01(\v2\x19.google.protobuf.DurationR\x05delayB\v\n" +
 	"\t_capacity\"%\n" +
 	"\x0fSendAllResponse\x12\x12\n" +
-	"\x04sent\x18\x01 \x01(\x05R\x04sent\"\xeb\x02\n" +
+	"\x04sent\x18\x01 \x01(\x05R\x04sent\"\x87\x03\n" +
 	"\x0eReceiveRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -1406,8 +1469,9 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"\x04note\x18\n" +
 	" \x01(\tR\x04note\x12\x1d\n" +
 	"\n" +
-	"fresh_only\x18\v \x01(\bR\tfreshOnlyB\v\n" +
-	"\t_capacity\"\xb1\x01\n" +
+	"fresh_only\x18\v \x01(\bR\tfreshOnly\x12\x1a\n" +
+	"\bprefetch\x18\f \x01(\x05R\bprefetchB\v\n" +
+	"\t_capacity\"\xfd\x01\n" +
 	"\x0fReceiveResponse\x12\x18\n" +
 	"\aelement\x18\x01 \x01(\fR\aelement\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
@@ -1415,12 +1479,16 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"\vdead_letter\x18\x04 \x01(\v2\x14.coord.v1.DeadLetterR\n" +
 	"deadLetter\x12\x1d\n" +
 	"\n" +
-	"waited_for\x18\x05 \x01(\tR\twaitedFor\"v\n" +
+	"waited_for\x18\x05 \x01(\tR\twaitedFor\x12\x18\n" +
+	"\abacklog\x18\x06 \x01(\x05R\abacklog\x12\x14\n" +
+	"\x05batch\x18\a \x03(\fR\x05batch\x12\x1a\n" +
+	"\battempts\x18\b \x03(\x05R\battempts\"\x90\x01\n" +
 	"\x12AcknowledgeRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1a\n" +
 	"\bdelivery\x18\x02 \x01(\tR\bdelivery\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"\x15\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12\x18\n" +
+	"\aindexes\x18\x04 \x03(\x05R\aindexes\"\x15\n" +
 	"\x13AcknowledgeResponse\"l\n" +
 	"\x0fGiveBackRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1a\n" +
@@ -1442,7 +1510,7 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1a\n" +
 	"\bcapacity\x18\x04 \x01(\x03R\bcapacity\"\x17\n" +
-	"\x15ResizeChannelResponse\"\xc4\x01\n" +
+	"\x15ResizeChannelResponse\"\xf6\x01\n" +
 	"\vNackRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1a\n" +
 	"\bdelivery\x18\x02 \x01(\tR\bdelivery\x12\x1d\n" +
@@ -1451,7 +1519,9 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1c\n" +
 	"\tpermanent\x18\x05 \x01(\bR\tpermanent\x12\x1d\n" +
 	"\n" +
-	"over_limit\x18\x06 \x01(\bR\toverLimit\"<\n" +
+	"over_limit\x18\x06 \x01(\bR\toverLimit\x12\x18\n" +
+	"\aindexes\x18\a \x03(\x05R\aindexes\x12\x16\n" +
+	"\x06unused\x18\b \x01(\bR\x06unused\"<\n" +
 	"\fNackResponse\x12,\n" +
 	"\x06result\x18\x01 \x01(\x0e2\x14.coord.v1.NackResultR\x06result\"\xe4\x01\n" +
 	"\x15SetRetryPolicyRequest\x12%\n" +

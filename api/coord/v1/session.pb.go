@@ -2121,7 +2121,17 @@ type Arm struct {
 	//
 	// Valid only if `acknowledge` is set and the call has no other arm. Requires cluster version 12.
 	// Nodes of 0.5.0 ignore the field over gRPC.
-	FreshOnly     bool `protobuf:"varint,15,opt,name=fresh_only,json=freshOnly,proto3" json:"fresh_only,omitempty"`
+	FreshOnly bool `protobuf:"varint,15,opt,name=fresh_only,json=freshOnly,proto3" json:"fresh_only,omitempty"`
+	// If not 0, receives a batch under one hold: the next elements, up to this number (at most 1,024) and
+	// about 1 MiB. Acknowledge or return them by index. The hold ends with its last element. If it ends
+	// earlier, the remaining elements regain their positions, and no attempt is counted.
+	//
+	// A batch excludes dead letters, and elements whose last delivery ended with a lost session. The call
+	// returns BUSY if the next element is one of those, or if the retry policy allows only one attempt.
+	//
+	// Valid only on a stream, as the only arm of a call that sets `acknowledge` and Wait.try, and has no
+	// lock-delay. Use it only after an outcome has reported a backlog, because nodes of 0.5.0 ignore the field.
+	Prefetch      int32 `protobuf:"varint,16,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2259,6 +2269,13 @@ func (x *Arm) GetFreshOnly() bool {
 		return x.FreshOnly
 	}
 	return false
+}
+
+func (x *Arm) GetPrefetch() int32 {
+	if x != nil {
+		return x.Prefetch
+	}
+	return 0
 }
 
 // TokenBucket contains a limiter's settings. The first call stores them. Later calls must specify the
@@ -3290,8 +3307,11 @@ func (x *Complete) GetKeep() *durationpb.Duration {
 
 // Acknowledge permanently removes the channel element held by the target call.
 type Acknowledge struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
+	// The elements to acknowledge, if the target holds a batch (see Arm.prefetch). If it does not hold all
+	// of them, the op returns NOT_FOUND and has no effect.
+	Indexes       []int32 `protobuf:"varint,2,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3333,6 +3353,13 @@ func (x *Acknowledge) GetTarget() uint64 {
 	return 0
 }
 
+func (x *Acknowledge) GetIndexes() []int32 {
+	if x != nil {
+		return x.Indexes
+	}
+	return nil
+}
+
 // Nack ends a delivery attempt, like End, and also records why the attempt failed. On success, it
 // returns DONE with a NackResult in Outcome.value. It returns NOT_FOUND if the caller no longer holds
 // the element.
@@ -3348,7 +3375,11 @@ type Nack struct {
 	// If true, the job failed because the cluster rejected one of its calls with LIMIT, so the attempt
 	// does not count against RetryPolicy.max_attempts. The field is ignored if `permanent` is set. It is
 	// also ignored below cluster version 12, where the reason must contain the error of a full cluster.
-	OverLimit     bool `protobuf:"varint,4,opt,name=over_limit,json=overLimit,proto3" json:"over_limit,omitempty"`
+	OverLimit bool `protobuf:"varint,4,opt,name=over_limit,json=overLimit,proto3" json:"over_limit,omitempty"`
+	// The elements to return, as in Acknowledge.indexes. Unless `unused` is set, there must be only one.
+	Indexes []int32 `protobuf:"varint,5,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
+	// If true, the elements regain their positions, and no attempt is counted. Requires cluster version 12.
+	Unused        bool `protobuf:"varint,6,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3407,6 +3438,20 @@ func (x *Nack) GetPermanent() bool {
 func (x *Nack) GetOverLimit() bool {
 	if x != nil {
 		return x.OverLimit
+	}
+	return false
+}
+
+func (x *Nack) GetIndexes() []int32 {
+	if x != nil {
+		return x.Indexes
+	}
+	return nil
+}
+
+func (x *Nack) GetUnused() bool {
+	if x != nil {
+		return x.Unused
 	}
 	return false
 }
@@ -4598,7 +4643,15 @@ type Outcome struct {
 	// Set in a GRANTED outcome if the received element was dead-lettered by another channel.
 	DeadLetter *DeadLetter `protobuf:"bytes,13,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// The time until the result of a Once expires. Unset if it never expires.
-	ExpiresIn     *durationpb.Duration `protobuf:"bytes,14,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
+	ExpiresIn *durationpb.Duration `protobuf:"bytes,14,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
+	// In a GRANTED outcome for a channel, an estimate of how many more elements can be prefetched. It is 0
+	// below cluster version 12.
+	Backlog int32 `protobuf:"varint,15,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	// The elements that a prefetch has received. The element at index i has the fencing token `token` + i.
+	// In the outcome of a retry, elements that have left the batch are empty, and their attempt is 0.
+	Batch [][]byte `protobuf:"bytes,16,rep,name=batch,proto3" json:"batch,omitempty"`
+	// The delivery attempt of each element in `batch`.
+	Attempts      []int32 `protobuf:"varint,17,rep,packed,name=attempts,proto3" json:"attempts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4727,6 +4780,27 @@ func (x *Outcome) GetDeadLetter() *DeadLetter {
 func (x *Outcome) GetExpiresIn() *durationpb.Duration {
 	if x != nil {
 		return x.ExpiresIn
+	}
+	return nil
+}
+
+func (x *Outcome) GetBacklog() int32 {
+	if x != nil {
+		return x.Backlog
+	}
+	return 0
+}
+
+func (x *Outcome) GetBatch() [][]byte {
+	if x != nil {
+		return x.Batch
+	}
+	return nil
+}
+
+func (x *Outcome) GetAttempts() []int32 {
+	if x != nil {
+		return x.Attempts
 	}
 	return nil
 }
@@ -6291,7 +6365,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\aredrive\x18\x19 \x01(\v2\x11.coord.v1.RedriveH\x00R\aredrive\x12\x12\n" +
 	"\x03key\x18\x1a \x01(\fH\x00R\x03key\x12.\n" +
 	"\bsend_all\x18\x1b \x01(\v2\x11.coord.v1.SendAllH\x00R\asendAllB\x04\n" +
-	"\x02op\"\xc2\x03\n" +
+	"\x02op\"\xde\x03\n" +
 	"\x03Arm\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -6309,7 +6383,8 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x05delay\x18\r \x01(\v2\x19.google.protobuf.DurationR\x05delay\x12\x16\n" +
 	"\x06notify\x18\x0e \x01(\bR\x06notify\x12\x1d\n" +
 	"\n" +
-	"fresh_only\x18\x0f \x01(\bR\tfreshOnly\"7\n" +
+	"fresh_only\x18\x0f \x01(\bR\tfreshOnly\x12\x1a\n" +
+	"\bprefetch\x18\x10 \x01(\x05R\bprefetch\"7\n" +
 	"\vTokenBucket\x12\x12\n" +
 	"\x04rate\x18\x01 \x01(\x01R\x04rate\x12\x14\n" +
 	"\x05burst\x18\x02 \x01(\x03R\x05burst\"\x89\x04\n" +
@@ -6384,15 +6459,18 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x16\n" +
 	"\x06result\x18\x02 \x01(\fR\x06result\x12#\n" +
 	"\x03end\x18\x03 \x01(\x0e2\x11.coord.v1.OnceEndR\x03end\x12-\n" +
-	"\x04keep\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04keep\"%\n" +
+	"\x04keep\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04keep\"?\n" +
 	"\vAcknowledge\x12\x16\n" +
-	"\x06target\x18\x01 \x01(\x04R\x06target\"s\n" +
+	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x18\n" +
+	"\aindexes\x18\x02 \x03(\x05R\aindexes\"\xa5\x01\n" +
 	"\x04Nack\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
 	"\tpermanent\x18\x03 \x01(\bR\tpermanent\x12\x1d\n" +
 	"\n" +
-	"over_limit\x18\x04 \x01(\bR\toverLimit\"\xc2\x01\n" +
+	"over_limit\x18\x04 \x01(\bR\toverLimit\x12\x18\n" +
+	"\aindexes\x18\x05 \x03(\x05R\aindexes\x12\x16\n" +
+	"\x06unused\x18\x06 \x01(\bR\x06unused\"\xc2\x01\n" +
 	"\vRetryPolicy\x12!\n" +
 	"\fmax_attempts\x18\x01 \x01(\x03R\vmaxAttempts\x123\n" +
 	"\abackoff\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\abackoff\x12:\n" +
@@ -6472,7 +6550,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\aversion\x18\a \x01(\x04R\aversion\x12\x16\n" +
 	"\x06renews\x18\b \x01(\bR\x06renews\"9\n" +
 	"\bOutcomes\x12-\n" +
-	"\boutcomes\x18\x01 \x03(\v2\x11.coord.v1.OutcomeR\boutcomes\"\xfe\x03\n" +
+	"\boutcomes\x18\x01 \x03(\v2\x11.coord.v1.OutcomeR\boutcomes\"\xca\x04\n" +
 	"\aOutcome\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\"\n" +
 	"\x04code\x18\x02 \x01(\x0e2\x0e.coord.v1.CodeR\x04code\x12\x14\n" +
@@ -6491,7 +6569,10 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\vdead_letter\x18\r \x01(\v2\x14.coord.v1.DeadLetterR\n" +
 	"deadLetter\x128\n" +
 	"\n" +
-	"expires_in\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"V\n" +
+	"expires_in\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\x12\x18\n" +
+	"\abacklog\x18\x0f \x01(\x05R\abacklog\x12\x14\n" +
+	"\x05batch\x18\x10 \x03(\fR\x05batch\x12\x1a\n" +
+	"\battempts\x18\x11 \x03(\x05R\battempts\"V\n" +
 	"\n" +
 	"MapEntries\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12,\n" +

@@ -58,7 +58,12 @@ func checkWaitOptions(op *Wait) (core.Code, int64) {
 	single := func(k core.Kind) bool { return len(op.Arms) == 1 && op.Arms[0].On.Kind == k }
 	noLock := func(a core.Arm) bool { return a.On.Kind != core.Lock }
 	misusesFresh := func(a core.Arm) bool { return a.Fresh && (!a.Ack || !single(core.Channel)) }
+	misusesPrefetch := func(a core.Arm) bool {
+		return a.Prefetch != 0 && (!a.Ack || !single(core.Channel) || a.Fresh || !op.Try || op.LockDelay != 0 || a.Prefetch > core.MaxBatch)
+	}
 	switch {
+	case slices.ContainsFunc(op.Arms, misusesPrefetch):
+		return core.Invalid, core.MaxBatch
 	case op.Group != "" && !core.ValidName(op.Group):
 		return core.Invalid, core.MaxName
 	case op.MinHold < 0 || op.MinHold > int64(core.MaxMinHold):

@@ -116,30 +116,3 @@ func (m *Machine) resizeChannel(id core.ID, on core.Object, capacity int64) bool
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: capacity})
 	return true
 }
-
-// ack acknowledges a received element, so that it does not return to the channel.
-func (m *Machine) ack(id core.ID, to core.Seq) {
-	if target, _, ok := m.heldElement(id, to); ok {
-		m.release(target, EndAcked)
-		m.answerAndStore(id, session.StoredResult{Code: core.Done})
-	}
-}
-
-// heldElement looks up the target of an op that releases a channel element. It returns the ID of the
-// target call, which is in the same session, and the channel whose element that call holds.
-//
-// If the target holds no element or the session has too many open calls, heldElement rejects the op and
-// returns false. Because releasing frees resources, the limit on open calls is twice MaxOpenCalls.
-func (m *Machine) heldElement(id core.ID, to core.Seq) (target core.ID, on core.Object, ok bool) {
-	target = core.ID{Session: id.Session, Seq: to}
-	switch h, holds := m.activeHold(target); {
-	case m.tooManyCalls(id, 2*session.MaxOpenCalls):
-	case !holds:
-		m.answer(id, core.NotFound, 0)
-	case h.Arms[0].On.Kind != core.Channel:
-		m.answer(id, core.Invalid, 0)
-	default:
-		return target, h.Arms[0].On, true
-	}
-	return target, on, false
-}

@@ -342,8 +342,9 @@ func (c *checker) timers() {
 // code that decides which waiters can proceed.
 func (c *checker) channels() {
 	m := c.m
-	c.faults = append(c.faults, m.channels.Check(func(id core.ID, on core.Object) bool {
-		return c.holding(id, on, 1)
+	c.faults = append(c.faults, m.channels.Check(func(id core.ID, on core.Object, index int64) bool {
+		h, _ := m.sessions.Hold(id)
+		return c.holding(id, on, 1) && index < max(int64(h.Arms[0].Prefetch), 1)
 	}, c.countArms(core.Channel))...)
 	c.heldBytes()
 	queues := map[core.Object]*channelWaiters{}
@@ -408,18 +409,19 @@ func (c *checker) channelQueues(on core.Object, q *channelWaiters) {
 		c.failf(3, "%v is closed and empty, but %d receivers wait", on, q.receivers)
 	case t.Limit == 0 && q.senders > 0 && q.receivers > 0 && len(q.ids) > 1:
 		c.failf(3, "%v has no buffer, but %d senders and %d receivers of %d calls wait", on, q.senders, q.receivers, len(q.ids))
-	case q.receivers > q.fresh && t.Held > t.Unacked+t.Delayed+t.Aside:
+	case q.receivers > q.fresh && c.hasElement(on, func(j *channel.Job) bool { return !j.Withheld }):
 		c.failf(3, "%v has %d elements, but %d receivers wait", on, t.Held-t.Unacked-t.Delayed-t.Aside, q.receivers)
-	case q.fresh > 0 && t.Policy.MaxAttempts != 1 && c.hasFreshElement(on):
+	case q.fresh > 0 && t.Policy.MaxAttempts != 1 && c.hasElement(on, func(j *channel.Job) bool { return !j.Failed }):
 		c.failf(3, "%v has a fresh element, but %d receivers wait for one", on, q.fresh)
 	case q.senders > 0 && hasRoom && channel.Size(t.Held+1, t.Bytes+int64(len(q.firstValue))) <= c.m.channels.SizeLimit(on):
 		c.failf(3, "%v has room for the first sender, but %d senders wait", on, q.senders)
 	}
 }
 
-func (c *checker) hasFreshElement(on core.Object) bool {
+// hasElement reports whether a channel has a ready element that matches.
+func (c *checker) hasElement(on core.Object, matches func(*channel.Job) bool) bool {
 	for job := range c.m.channels.Jobs(on, channel.Cursor{}) {
-		if job.State == channel.Ready && !job.Failed {
+		if job.State == channel.Ready && matches(&job) {
 			return true
 		}
 	}

@@ -182,7 +182,7 @@ func (v *HashReport) Majority() (hash uint64, ok bool) {
 type Op struct {
 	Seq        core.Seq
 	Type       OpType
-	Unused     bool           // for OpEnd: the program never saw Target's grant
+	Unused     bool           // for OpEnd: the program never saw Target's grant; for OpNack: requeue the elements in Slots
 	Permanent  bool           // for OpNack: dead-letter the element without further attempts
 	OverLimit  bool           // for OpNack: the job ran into a limit of the cluster, so the attempt does not count
 	OmitReason bool           // for OpNack: the leader found no room to store the reason
@@ -200,7 +200,7 @@ type Op struct {
 
 	LimiterOp   *LimiterOp        // for OpLimiter
 	Policy      *core.RetryPolicy // for OpSetPolicy
-	Slots       []int64           // for OpReleaseSlots
+	Slots       []int64           // for OpReleaseSlots; for OpAck and OpNack, the ascending indexes in a batch
 	Keep        int64             // for OpComplete: how long to keep the result, in nanoseconds; 0 means forever
 	IdleTimeout int64             // for OpWait and OpMap: applies to newly created semaphores or maps, in nanoseconds; 0 for none
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // flagOption is set in an op's encoded type if the op has an optional field. For OpEnd, it means
-// Unused, and for OpAdd, Unfinished. For OpComplete, it means that Keep follows. For other ops, it
-// means that IdleTimeout follows.
+// Unused, and for OpAdd, Unfinished. For OpComplete, it means that Keep follows, and for OpAck and OpNack, that
+// Slots follows. For other ops, it means that IdleTimeout follows.
 const flagOption = 1 << 6
 
 func appendOp(b []byte, op *Op) []byte {
@@ -18,6 +18,8 @@ func appendOp(b []byte, op *Op) []byte {
 	switch {
 	case op.Type == OpEnd && op.Unused, op.Type == OpAdd && op.Unfinished:
 		b = wire.AppendUint(b, op.Type|flagOption)
+	case op.hasIndexes():
+		b = appendSlots(wire.AppendUint(b, op.Type|flagOption), op.Slots)
 	case op.Type == OpComplete && op.Keep != 0:
 		b = wire.AppendInt(wire.AppendUint(b, op.Type|flagOption), op.Keep)
 	case (op.Type == OpWait || op.Type == OpMap) && op.IdleTimeout != 0:
@@ -53,11 +55,7 @@ func appendOp(b []byte, op *Op) []byte {
 	case OpLimiter:
 		return appendLimiterOp(op.On.Append(b), op.LimiterOp)
 	case OpReleaseSlots:
-		b = wire.AppendUint(wire.AppendUint(b, op.Target), uint64(len(op.Slots)))
-		for _, n := range op.Slots {
-			b = wire.AppendInt(b, n)
-		}
-		return b
+		return appendSlots(wire.AppendUint(b, op.Target), op.Slots)
 	case OpNack:
 		return wire.AppendUint(wire.AppendString(wire.AppendUint(b, op.Target), op.Value), op.nackFlags())
 	case OpSetPolicy:
@@ -72,6 +70,21 @@ func appendOp(b []byte, op *Op) []byte {
 		return b
 	}
 	panic("machine: unknown op")
+}
+
+func appendSlots(b []byte, slots []int64) []byte {
+	b = wire.AppendUint(b, uint64(len(slots)))
+	for _, n := range slots {
+		b = wire.AppendInt(b, n)
+	}
+	return b
+}
+
+func decodeSlots(d *wire.Decoder) (slots []int64) {
+	for n := d.Len(); n > 0 && !d.Failed(); n-- {
+		slots = append(slots, d.Int())
+	}
+	return slots
 }
 
 func appendWait(b []byte, w *Wait) []byte {
@@ -96,6 +109,7 @@ const (
 	flagPermanent = 1 << iota
 	flagOverLimit
 	flagOmitReason
+	flagUnused
 )
 
 func (op *Op) nackFlags() (f uint8) {
@@ -108,13 +122,17 @@ func (op *Op) nackFlags() (f uint8) {
 	if op.OmitReason {
 		f |= flagOmitReason
 	}
+	if op.Unused {
+		f |= flagUnused
+	}
 	return f
 }
 
 func decodeNack(d *wire.Decoder, op *Op) {
 	op.Target, op.Value = core.Seq(d.Uint(maxUint)), d.String()
-	f := d.Uint(flagPermanent | flagOverLimit | flagOmitReason)
+	f := d.Uint(flagPermanent | flagOverLimit | flagOmitReason | flagUnused)
 	op.Permanent, op.OverLimit, op.OmitReason = f&flagPermanent != 0, f&flagOverLimit != 0, f&flagOmitReason != 0
+	op.Unused = f&flagUnused != 0
 }
 
 func appendTable(b []byte, op *table.Op) []byte {
@@ -151,13 +169,17 @@ func (w *Wait) flags() (f uint8) {
 	return f
 }
 
-func decodeOp(d *wire.Decoder, op *Op) {
-	op.Seq = core.Seq(d.Uint(maxUint))
+// decodeType decodes an op's type and its optional field.
+func decodeType(d *wire.Decoder, op *Op) {
 	switch op.Type = OpType(d.Uint(255)); op.Type {
 	case OpEnd | flagOption:
 		op.Type, op.Unused = OpEnd, true
 	case OpAdd | flagOption:
 		op.Type, op.Unfinished = OpAdd, true
+	case OpAck | flagOption, OpNack | flagOption:
+		if op.Type, op.Slots = op.Type&^flagOption, decodeSlots(d); len(op.Slots) == 0 {
+			d.Fail("an op without the indexes that it announces")
+		}
 	case OpComplete | flagOption:
 		if op.Type, op.Keep = OpComplete, d.Int(); op.Keep == 0 {
 			d.Fail("an op without the time that it announces")
@@ -168,7 +190,11 @@ func decodeOp(d *wire.Decoder, op *Op) {
 		}
 	default:
 	}
-	switch op.Type {
+}
+
+func decodeOp(d *wire.Decoder, op *Op) {
+	op.Seq = core.Seq(d.Uint(maxUint))
+	switch decodeType(d, op); op.Type {
 	case OpWait:
 		op.Wait = decodeWait(d)
 	case OpCondWait:
@@ -196,10 +222,7 @@ func decodeOp(d *wire.Decoder, op *Op) {
 	case OpLimiter:
 		op.On, op.LimiterOp = core.DecodeObject(d), decodeLimiterOp(d)
 	case OpReleaseSlots:
-		op.Target = core.Seq(d.Uint(maxUint))
-		for n := d.Len(); n > 0 && !d.Failed(); n-- {
-			op.Slots = append(op.Slots, d.Int())
-		}
+		op.Target, op.Slots = core.Seq(d.Uint(maxUint)), decodeSlots(d)
 	case OpNack:
 		decodeNack(d, op)
 	case OpSetPolicy:

@@ -44,6 +44,9 @@ type Event struct {
 	Slots      []SlotRange      // for Granted
 	DeadLetter *core.DeadLetter // for Granted: why the element was dead-lettered
 	ExpiresIn  int64            // for a once's result, in nanoseconds; 0 if it never expires
+
+	Batch   *[]core.Prefetched // for Granted: see core.Result
+	Backlog int32
 }
 
 // An Outcome is the result of a call whose session has ended.

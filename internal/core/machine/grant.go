@@ -196,6 +196,9 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 		}
 		m.lastToken++
 		h.Token = m.lastToken
+		if r.Batch != nil { // each element has its own token
+			m.lastToken += min(core.Token(len(*r.Batch)-1), maxToken-m.lastToken)
+		}
 	}
 	for _, a := range h.Arms {
 		m.addHoldChange(ChangeGranted, id, a, &h).Waited = int64(m.clock - w.Since)
@@ -221,7 +224,7 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 }
 
 // recordPermitsAndData does the bookkeeping for a new hold. For a semaphore, it updates the rounds and
-// slots. For a channel, it records the element's size.
+// slots. For a channel, it records the size of the elements, and isolates a suspect.
 func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *session.Hold) {
 	for _, a := range h.Arms {
 		if isSemaphore(a) {
@@ -231,7 +234,9 @@ func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *sessi
 	if m.version >= core.VersionOfSlots {
 		m.assignSlots(id, h.Arms)
 	}
-	m.sessions.AddHeldBytes(sourceOf(id, h), m.elementBytes(id, h))
+	if h.Arms[0].On.Kind == core.Channel { // the first arm is enough, because a LockAll cannot include a channel
+		m.recordDelivery(id, h)
+	}
 }
 
 // armForHold prepares a granted arm to be stored in a hold. It drops the waiter's other arms so that
@@ -264,22 +269,13 @@ func (m *Machine) emitGrant(id core.ID, h session.Hold, r core.Result, waitedFor
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
 		Code: core.Granted, Token: h.Token, Delegated: notifies(&h.Arms[0]), Arm: int(h.ArmIndex),
 		Value: r.Value, Data: r.Data, WaitedFor: waitedFor, Slots: slots, DeadLetter: r.DeadLetter,
+		Batch: r.Batch, Backlog: r.Backlog,
 	})
 }
 
 // emitHold resends the Granted result for an existing hold.
 func (m *Machine) emitHold(id core.ID, h session.Hold) {
 	m.emitGrant(id, h, m.objects(h.Arms[0].On.Kind).Held(id, h.Arms[0]), "")
-}
-
-// elementBytes returns the size of the data delivered with a hold. Only holds on channel elements
-// carry data.
-func (m *Machine) elementBytes(id core.ID, h *session.Hold) int {
-	if h.Arms[0].On.Kind != core.Channel { // the first arm is enough, because a LockAll cannot include a channel
-		return 0
-	}
-	r := m.channels.Held(id, h.Arms[0])
-	return len(r.Data) + r.DeadLetter.Size()
 }
 
 // addChange records a change for one of a call's arms. The caller must fill in the remaining fields

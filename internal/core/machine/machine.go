@@ -309,9 +309,13 @@ func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 // It ends expired sessions and deletes old session records. Once it reaches MaxEndsPerEntry or maxExpiryChanges, it
 // defers the remaining expirations to the next entry.
 func (m *Machine) expire() {
-	for n := 0; n < MaxEndsPerEntry; {
+	for n, delivered := 0, m.channels.NumDelivered(); n < MaxEndsPerEntry; {
 		id, ok := m.sessions.Due(m.clock)
-		if !ok || len(m.changes) >= maxExpiryChanges && m.version >= core.VersionOfExpiryBudget {
+		work := len(m.changes)
+		if m.version >= core.VersionOfPrefetch { // a batch is one change, but has many elements
+			work = max(work, delivered-m.channels.NumDelivered())
+		}
+		if !ok || work >= maxExpiryChanges && m.version >= core.VersionOfExpiryBudget {
 			break
 		}
 		if id.Seq != 0 {

@@ -108,7 +108,7 @@ func (m *Machine) dispatch(id core.ID, op *Op) {
 	case OpSendAll:
 		m.sendAll(id, op.Batch)
 	case OpAck:
-		m.ack(id, op.Target)
+		m.ack(id, op)
 	case OpNack:
 		m.nack(id, op)
 	case OpSetPolicy:

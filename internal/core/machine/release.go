@@ -71,8 +71,8 @@ func (m *Machine) startLockDelay(id core.ID, h session.Hold, why Ending) {
 func (m *Machine) release(id core.ID, why Ending) { m.endHold(id, why, attempt{}) }
 
 // endHold is like [Machine.release], but also takes the outcome of a delivery attempt, which is used if
-// the call holds a channel element. It reports whether that element became a dead letter.
-func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
+// the call still holds channel elements.
+func (m *Machine) endHold(id core.ID, why Ending, how attempt) {
 	h, ok := m.sessions.RemoveHold(id)
 	if !ok {
 		panic("machine: the call holds nothing")
@@ -80,17 +80,11 @@ func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 	if h.DelayedUntil != 0 {
 		m.sessions.StopTimer(h.DelayedUntil, id)
 	}
-	if !isOneLock(h.Arms) {
-		m.sessions.AddHeldBytes(sourceOf(id, &h), -m.elementBytes(id, &h))
-	}
 	for _, a := range h.Arms {
 		switch {
-		case why == EndAcked:
-			m.channels.Ack(id, a.On)
 		case why == EndCompleted: // Onces.Complete has already released the hold
 		case a.On.Kind == core.Channel:
-			how.unused = how.unused || m.wasUnresponsive(id.Session, why, h.Since)
-			dead = m.returnElement(id, a, why, how)
+			m.abandonElements(id, &h, why, how)
 		default:
 			m.objects(a.On.Kind).Release(id, a, a.N)
 		}
@@ -102,7 +96,6 @@ func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 	case h.DelayedUntil == 0: // otherwise the call already ended when the delay started
 		m.recordEnd(id, session.StoredResult{Code: core.Over})
 	}
-	return dead
 }
 
 // afterRelease records that a call has released an object, or some of its permits. It then marks the

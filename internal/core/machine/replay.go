@@ -53,6 +53,9 @@ func (op *Op) Version() uint64 {
 	if op.Unfinished {
 		return core.VersionOfLastingCuts
 	}
+	if op.hasIndexes() || op.Type == OpNack && op.Unused {
+		return core.VersionOfPrefetch
+	}
 	if op.OverLimit || op.OmitReason {
 		return core.VersionOfJobs
 	}
@@ -71,6 +74,9 @@ func (op *Op) Version() uint64 {
 	notify := false
 	for i := range w.Arms {
 		a := &w.Arms[i]
+		if a.Prefetch != 0 {
+			return core.VersionOfPrefetch
+		}
 		if a.Fresh {
 			return core.VersionOfJobs
 		}

@@ -83,6 +83,9 @@ func (m *Machine) cannotReceive(s core.SessionID, a *core.Arm) bool {
 		return false
 	case m.version < core.VersionOfExactLimits:
 		return m.resultsFull(s)
+	case a.Prefetch != 0: // leave most of the space to jobs that are running
+		st, _ := m.sessions.State(s)
+		return st.HeldBytes() >= session.MaxHeldBytes/4 && m.mayDeliver(a)
 	case a.Ack:
 		return m.sessions.AtHeldLimit(session.Source{Session: s, Channel: a.On.Name}) && m.mayDeliver(a)
 	}

@@ -1,5 +1,7 @@
 package machine
 
+import "encoding/binary"
+
 // Split divides a frame that exceeds these limits, so that each part fits in a log entry together with renewals.
 const (
 	maxFrameWeight = 128 << 10
@@ -37,7 +39,7 @@ func (op *Op) SizeBound() int {
 	const fixed, perArm, perHold, perElement = 128, 64, 24, 4 // bytes for numbers, flags and string lengths
 	switch op.Type {
 	case OpEnd, OpAck, OpRelease, OpNoop:
-		return fixed
+		return fixed + binary.MaxVarintLen64*len(op.Slots)
 	case OpWait, OpCondWait:
 		w := &op.Wait
 		n := fixed + len(w.Note) + len(w.Trace) + len(w.Group)

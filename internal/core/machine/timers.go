@@ -122,8 +122,10 @@ func (m *Machine) fireChannel(on core.Object) (extra int64) {
 		m.channelChanged(on, false)
 		return MaxTimersPerEntry
 	}
-	if work := m.channels.EndDelay(on); m.version >= core.VersionOfBacklogs {
-		extra = work - 1
+	if !m.channels.EndIsolation(on) {
+		if work := m.channels.EndDelay(on); m.version >= core.VersionOfBacklogs {
+			extra = work - 1
+		}
 	}
 	m.markRunnable(on, core.SideRecv)
 	m.updateTimer(on)

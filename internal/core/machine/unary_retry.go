@@ -30,7 +30,7 @@ func (m *Machine) digestOf(c *Call) uint64 {
 	}
 	b := appendOp(wire.AppendString(m.digested[:0], c.Target), &op)
 	for _, a := range c.Op.Wait.Arms {
-		b = core.AppendArms(b, []core.Arm{{On: a.On, Side: a.Side, Shared: a.Shared, Ack: a.Ack, N: a.N, Value: a.Value}})
+		b = core.AppendArms(b, []core.Arm{{On: a.On, Side: a.Side, Shared: a.Shared, Ack: a.Ack, Prefetch: a.Prefetch, N: a.N, Value: a.Value}})
 	}
 	m.digested = b
 	return max(xxhash.Sum64(b), 1)

@@ -72,7 +72,7 @@ func (v view) Jobs(on core.Object, from channel.Cursor) iter.Seq[Job] {
 			if j.State == channel.Running {
 				h, _ := v.m.sessions.Hold(j.Holder())
 				j.Worker = new(v.m.newParty(j.Holder(), h.Options, h.Since))
-				j.Worker.Token = h.Token
+				j.Worker.Token = h.Token + core.Token(j.Index)
 			}
 			if !yield(j) {
 				return

@@ -55,8 +55,8 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 // isPlainLock reports whether a call requests a single lock, with no delegation and no options that
 // need validation. This common case takes a fast path that skips all other features.
 func (w *Wait) isPlainLock() bool {
-	return isOneLock(w.Arms) && !notifies(&w.Arms[0]) && w.Arms[0].Value == "" && !w.Arms[0].Fresh && w.Commit == core.CommitAny &&
-		w.LockDelay == 0 && w.TimeLimit == 0 && w.MinHold == 0 && !w.FailFast &&
+	return isOneLock(w.Arms) && !notifies(&w.Arms[0]) && w.Arms[0].Value == "" && !w.Arms[0].Fresh && w.Arms[0].Prefetch == 0 &&
+		w.Commit == core.CommitAny && w.LockDelay == 0 && w.TimeLimit == 0 && w.MinHold == 0 && !w.FailFast &&
 		w.Note == "" && w.Trace == "" && w.Group == "" && w.Lineage == nil
 }
 

@@ -54,6 +54,8 @@ const (
 	slotsCost    = 16  // rewrites a hold's slots
 	clearCost    = 256 // empties a map or a channel
 
+	elementsPerOp = 4 // elements of a batch that cost as much as a simple op
+
 	redriveCost = maxWeight / OpWeight // reads a dead-letter channel, and moves core.MaxRedrive elements
 )
 
@@ -64,6 +66,8 @@ func (op *Op) cost() int64 {
 		return op.Wait.cost()
 	case OpRelease, OpReleaseSlots:
 		return slotsCost + int64(len(op.Slots)/8)
+	case OpAck, OpNack:
+		return 1 + int64(len(op.Slots)/elementsPerOp)
 	case OpDescribe, OpResize: // a resize may look up every shard of a shard set
 		return describeCost
 	case OpMap:
@@ -89,6 +93,9 @@ func (w *Wait) cost() int64 {
 		}
 	}
 	cost := int64(max(len(w.Arms), 1)) + min(slots, core.MaxSlots)/12
+	if len(w.Arms) == 1 {
+		cost += int64(min(w.Arms[0].Prefetch, core.MaxBatch) / elementsPerOp)
+	}
 	if w.Lineage != nil {
 		cost += int64(len(w.Lineage.Holds))
 	}

@@ -47,7 +47,7 @@ func TestJSONOfServices(t *testing.T) {
 			target: "/v1/channels:receive", body: `{"name": "jobs", "acknowledge": true}`,
 			request:      &coordv1.ReceiveRequest{Name: "jobs", Acknowledge: true},
 			response:     &coordv1.ReceiveResponse{Element: []byte("job"), Token: 1 << 60, Attempt: 2},
-			responseJSON: `{"element":"am9i","token":"1152921504606846976","attempt":"2","waited_for":""}`,
+			responseJSON: `{"element":"am9i","token":"1152921504606846976","attempt":"2","waited_for":"","backlog":0,"batch":[],"attempts":[]}`,
 		},
 		"acknowledge": {
 			target: "/v1/channels:acknowledge", body: `{"delivery": "1", "request_id": "2"}`,

@@ -43,7 +43,8 @@ func limitOf(field protoreflect.FieldDescriptor) listLimit {
 		"coord.v1.AcquireRequest.lineage", "coord.v1.CampaignRequest.lineage", "coord.v1.BeginRequest.lineage",
 		"coord.v1.AwaitSignalRequest.lineage":
 		return listLimit{elements: core.MaxLineage}
-	case "coord.v1.SendAllRequest.elements", "coord.v1.SendAll.elements":
+	case "coord.v1.SendAllRequest.elements", "coord.v1.SendAll.elements",
+		"coord.v1.AcknowledgeRequest.indexes", "coord.v1.Acknowledge.indexes", "coord.v1.NackRequest.indexes", "coord.v1.Nack.indexes":
 		return listLimit{elements: core.MaxBatch}
 	case "coord.v1.ReleaseRequest.slots", "coord.v1.ReleaseSlots.slots":
 		return listLimit{elements: core.MaxSlots}

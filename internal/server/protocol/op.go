@@ -74,10 +74,11 @@ func parseOpOnCall(out *machine.Op, in *coordv1.Op) bool {
 		out.Keep = Nanos(op.Complete.GetKeep())
 	case *coordv1.Op_Acknowledge:
 		out.Type, out.Target = machine.OpAck, core.Seq(op.Acknowledge.GetTarget())
+		out.Slots = ParseIndexes(op.Acknowledge.GetIndexes())
 	case *coordv1.Op_Nack:
 		out.Type, out.Target = machine.OpNack, core.Seq(op.Nack.GetTarget())
 		out.Value, out.Permanent = Clip(op.Nack.GetReason(), core.MaxReason), op.Nack.GetPermanent()
-		out.OverLimit = op.Nack.GetOverLimit()
+		out.OverLimit, out.Unused, out.Slots = op.Nack.GetOverLimit(), op.Nack.GetUnused(), ParseIndexes(op.Nack.GetIndexes())
 	default:
 		return false
 	}
@@ -237,6 +238,7 @@ func appendArms(arms []core.Arm, in []*coordv1.Arm) []core.Arm {
 
 			Delegated: arm.GetDelegated(),
 			Notify:    arm.GetNotify(),
+			Prefetch:  uint16(min(uint32(arm.GetPrefetch()), core.MaxBatch+1)), // the machine rejects a count that is out of range
 		})
 	}
 	return arms

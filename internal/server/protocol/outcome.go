@@ -22,10 +22,11 @@ const (
 // Estimated sizes in bytes. They are used to limit both a stream's outbox and the messages that it
 // sends.
 const (
-	OutcomeBytes   = 48
-	SlotRangeBytes = 24
-	partyBytes     = 96
-	entryBytes     = 32
+	OutcomeBytes    = 48
+	SlotRangeBytes  = 24
+	partyBytes      = 96
+	entryBytes      = 32
+	prefetchedBytes = 4
 )
 
 // An Outcome is a compact form of the machine.Event for a call's result. It omits the fields that
@@ -39,10 +40,12 @@ type Outcome struct {
 	Cycle       []machine.CycleWait
 	Slots       []machine.SlotRange
 	DeadLetter  *core.DeadLetter
+	Batch       *[]core.Prefetched
 	ExpiresIn   int64
 	WaitedFor   string
 	Data        string
 	Arm         uint32
+	Backlog     int32
 	Code        core.Code
 	Delegated   bool
 }
@@ -53,7 +56,7 @@ func NewOutcome(e *machine.Event) Outcome {
 		Seq: e.Seq, Code: e.Code, Token: e.Token,
 		Arm: uint32(e.Arm), Value: e.Value, Description: e.Description, WaitedFor: e.WaitedFor,
 		Data: e.Data, Entries: e.Entries, Cycle: e.Cycle, Delegated: e.Delegated,
-		Slots: e.Slots, DeadLetter: e.DeadLetter, ExpiresIn: e.ExpiresIn,
+		Slots: e.Slots, DeadLetter: e.DeadLetter, ExpiresIn: e.ExpiresIn, Batch: e.Batch, Backlog: e.Backlog,
 	}
 }
 
@@ -68,6 +71,11 @@ func (o *Outcome) HoldSeq() uint64 {
 // Size estimates the size of the outcome in bytes.
 func (o *Outcome) Size() int {
 	n := OutcomeBytes + len(o.Data) + len(o.Slots)*SlotRangeBytes + o.DeadLetter.Size()
+	if o.Batch != nil {
+		for _, e := range *o.Batch {
+			n += len(e.Data) + prefetchedBytes
+		}
+	}
 	for i := range o.Cycle {
 		n += partyBytes*(1+len(o.Cycle[i].Holds)) + len(o.Cycle[i].Metadata) + len(o.Cycle[i].Note)
 	}
@@ -107,13 +115,16 @@ func EncodeOutcomes(batch []Outcome) (*coordv1.AttachResponse, []Outcome) {
 		from, to := &batch[i], new(coordv1.Outcome)
 		outcomes[i] = to
 		to.Seq, to.Code, to.Token = uint64(from.Seq), coordv1.Code(from.Code), uint64(from.Token)
-		to.Arm, to.Value, to.Delegated = from.Arm, from.Value, from.Delegated
+		to.Arm, to.Value, to.Delegated, to.Backlog = from.Arm, from.Value, from.Delegated, from.Backlog
 		if from.Description != nil {
 			to.Description = EncodeDescription(from.Description)
 		}
 		to.WaitedFor, to.Data = Bytes(from.WaitedFor), Bytes(from.Data)
 		if from.Slots != nil || from.DeadLetter != nil || from.ExpiresIn != 0 {
 			to.Slots, to.DeadLetter, to.ExpiresIn = encodeSlotRanges(from.Slots), EncodeDeadLetter(from.DeadLetter), OptionalDuration(from.ExpiresIn)
+		}
+		if from.Batch != nil {
+			to.Batch, to.Attempts = EncodePrefetched(*from.Batch)
 		}
 		for i := range from.Cycle {
 			to.Cycle = append(to.Cycle, EncodeCycleWait(&from.Cycle[i]))

@@ -335,10 +335,7 @@ func invalidText(op *machine.Op, value int64) (cause, hint string) {
 	case machine.OpComplete:
 		return "the run field does not refer to a call that is running the function", "use the request_id of a Begin"
 	case machine.OpAck, machine.OpNack:
-		if op.Permanent {
-			return "the permanent field is allowed only if the channel has a dead-letter channel", "call SetRetryPolicy first, or omit permanent"
-		}
-		return "the delivery field does not refer to a call that holds an element", "use the request_id of a Receive with acknowledge"
+		return invalidSettlementText(op)
 	case machine.OpCondWait:
 		return "the hold field does not refer to a call that holds this lock exclusively", "use the request_id of its Lock"
 	case machine.OpDelete:
@@ -348,11 +345,30 @@ func invalidText(op *machine.Op, value int64) (cause, hint string) {
 	}
 }
 
+func invalidSettlementText(op *machine.Op) (cause, hint string) {
+	switch {
+	case op.Permanent && op.Unused:
+		return "permanent and unused are both set", "omit one of them"
+	case len(slices.Compact(slices.Clone(op.Slots))) < len(op.Slots):
+		return "indexes contains a duplicate", "list each element only once"
+	case op.Type == machine.OpNack && len(op.Slots) > 1 && !op.Unused:
+		return "several elements can be returned together only if unused is set", "send one call per failed element"
+	case op.Permanent:
+		return "the permanent field is allowed only if the channel has a dead-letter channel", "call SetRetryPolicy first, or omit permanent"
+	case len(op.Slots) > 0:
+		return "the delivery field does not refer to a call that holds a batch", "omit indexes, or use the request_id of a Receive with prefetch"
+	}
+	return "the delivery field does not refer to a call that holds a single element",
+		"use the request_id of a Receive with acknowledge; for a batch, also set indexes"
+}
+
 func invalidWaitText(arms []core.Arm, value int64) (cause, hint string) {
 	for _, a := range arms {
 		switch {
 		case a.On.Kind == core.Limiter && a.N > value:
 			return fmt.Sprintf(aboveBurst, value), aboveBurstHint
+		case a.Prefetch != 0 && value == core.MaxBatch:
+			return invalidPrefetch, invalidPrefetchHint
 		case a.Ack && value == 1:
 			return "a channel with capacity 0 has no elements to acknowledge", "receive without acknowledge"
 		case a.After != 0 && value == 1:
@@ -385,6 +401,9 @@ func notFoundText(op *machine.Op) (cause, hint string) {
 	case machine.OpTransfer:
 		return "the call in the leadership field is not the leader, or the session in to_session_id has no waiting candidate", "check both with DescribeObject, then retry"
 	case machine.OpAck, machine.OpNack:
+		if len(op.Slots) > 0 {
+			return "the delivery does not hold all of these elements", "leave out the indexes that have been acknowledged or returned"
+		}
 		return "the delivery no longer has an unacknowledged element", "leave the element to its next receiver"
 	case machine.OpComplete:
 		return "the call in the run field is no longer running the function", "call Begin again to run it or to get its result"

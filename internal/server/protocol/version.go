@@ -52,7 +52,11 @@ func RestrictRequest(action string, req any, version uint64) error {
 	case *coordv1.RemoveJobRequest:
 		return checkVersion(action, core.LatestVersion, version)
 	case *coordv1.ReceiveRequest:
-		if req.GetFreshOnly() {
+		if req.GetFreshOnly() || req.GetPrefetch() != 0 {
+			return checkVersion(action, core.LatestVersion, version)
+		}
+	case *coordv1.NackRequest:
+		if req.GetUnused() {
 			return checkVersion(action, core.LatestVersion, version)
 		}
 	}

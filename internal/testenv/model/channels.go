@@ -25,6 +25,9 @@ type Channel struct {
 	owner    quota.Client
 	failure  channel.Failure
 	finished int64
+
+	isolated      *Element // the running suspect that the others wait for
+	isolatedUntil int64
 }
 
 // An Element is a value that was sent to a channel.
@@ -39,6 +42,8 @@ type Element struct {
 	Dead     *core.DeadLetter
 	owner    quota.Client
 	failed   bool
+	lost     bool // its last delivery was
+	suspect  bool
 	removed  bool              // by an operator, while it was held
 	since    int64             // wall-clock time
 	ID       channel.ElementID // as the machine has listed it; zero until then
@@ -60,7 +65,7 @@ func (m *Model) FindChannel(on core.Object) *Channel {
 func (ch *Channel) next(a core.Arm) int {
 	best := -1
 	for i, e := range ch.Elements {
-		if a.Fresh && (e.failed || ch.Policy.MaxAttempts == 1) {
+		if a.Fresh && (e.failed || ch.Policy.MaxAttempts == 1) || ch.withholds(e) {
 			continue
 		}
 		if e.buffered() && (best < 0 || e.prio > ch.Elements[best].prio) {
@@ -265,7 +270,10 @@ func (m *Model) commitChannelArm(c *Call, arm int) bool {
 		m.reachedIf(e.Dead != nil, "delivered a dead letter")
 		m.reachedIf(i != ch.next(core.Arm{}), "skipped a failed element")
 		m.countOrder(ch, i)
-		e.holder = c
+		if e.holder = c; e.suspect {
+			m.reached["delivered a suspect"]++
+			ch.isolated, ch.isolatedUntil = e, m.Clock+c.Session.TTL
+		}
 		m.keepArm(c, arm)
 		m.grant(c, c.since)
 	default:

@@ -160,7 +160,7 @@ func (m *Model) CheckUsage(h machine.Handle) error {
 }
 
 // CheckJobs compares the summary and the jobs of each channel, which no event reveals. It learns the IDs of new jobs,
-// CheckJobs it must follow each entry if a later one might remove a job.
+// so it must follow each entry if a later one might remove a job.
 func (m *Model) CheckJobs(h machine.Handle) error {
 	if len(m.Channels) == 0 {
 		return nil // a view is expensive
@@ -175,7 +175,7 @@ func (m *Model) CheckJobs(h machine.Handle) error {
 			return fmt.Errorf("jobs: %v has %d, should have %d", ch.On, len(got), len(want))
 		}
 		for i, e := range want {
-			if err := m.compareJob(&got[i], e); err != nil {
+			if err := m.compareJob(&got[i], ch, e); err != nil {
 				return err
 			}
 			m.reachedIf(i > 0 && e.buffered() && e.failed && want[i-1].buffered() && !want[i-1].failed, "listed a failed element behind a fresh one")
@@ -199,13 +199,13 @@ func listInPages(view machine.View, on core.Object, size int) (all []machine.Job
 	return all
 }
 
-func (m *Model) compareJob(got *machine.Job, e *Element) error {
+func (m *Model) compareJob(got *machine.Job, ch *Channel, e *Element) error {
 	if m.Version >= 12 {
 		e.ID = cmp.Or(e.ID, got.ID)
 	}
 	want := channel.Job{
 		Cursor: got.Cursor, ID: cmp.Or(e.ID, got.ID), Value: e.Value, Priority: e.prio, Attempts: e.attempts,
-		Failed: e.failed, Removed: e.removed, Since: e.since, Dead: e.Dead,
+		Failed: e.failed, Removed: e.removed, Withheld: ch.withholds(e), Since: e.since, Dead: e.Dead,
 	}
 	want.State = e.state()
 	switch c, w := e.holder, got.Worker; {

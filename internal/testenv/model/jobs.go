@@ -51,10 +51,17 @@ func (m *Model) recordFailure(ch *Channel, c *Call, reason string) {
 	ch.failure = channel.Failure{Reason: reason, Session: c.Session.ID, Time: m.wallTime()}
 }
 
+// isLost reports whether a hold ends because its session was lost.
+func isLost(c *Call, why machine.Ending) bool {
+	return why == machine.EndExpired || why == machine.EndReplaced || why == machine.EndDelayOver && c.Session.HasEnded
+}
+
+// withholds reports whether an element is a suspect that has to wait for another one (rule E17).
+func (ch *Channel) withholds(e *Element) bool { return e.buffered() && e.suspect && ch.isolated != nil }
+
 // wasUnresponsive reports whether a hold ends with a lost session that got it in the second half of its lease.
 func (m *Model) wasUnresponsive(c *Call, why machine.Ending) bool {
-	lost := why == machine.EndExpired || why == machine.EndReplaced || why == machine.EndDelayOver && c.Session.HasEnded
-	return m.Version >= 12 && lost && 2*(c.since-c.Session.RenewedAt) > c.Session.TTL
+	return m.Version >= 12 && isLost(c, why) && 2*(c.since-c.Session.RenewedAt) > c.Session.TTL
 }
 
 func (e *Element) state() channel.JobState {

@@ -49,7 +49,9 @@ func (m *Model) Clone() *Model {
 		c.Elements = nil
 		for _, e := range ch.Elements {
 			x := *e
-			x.holder, c.Elements = holds[e.holder], append(c.Elements, &x)
+			if x.holder, c.Elements = holds[e.holder], append(c.Elements, &x); e == ch.isolated {
+				c.isolated = &x
+			}
 		}
 		b.Channels = append(b.Channels, &c)
 	}

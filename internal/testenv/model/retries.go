@@ -31,7 +31,9 @@ func (ch *Channel) Buffer() []*Element {
 // failedFirst returns the buffer in the order in which its dead letters are described and redriven.
 func (ch *Channel) failedFirst() []*Element {
 	all := ch.Buffer()
-	slices.SortStableFunc(all, func(a, b *Element) int { return cmp.Compare(boolValue(b.failed), boolValue(a.failed)) })
+	slices.SortStableFunc(all, func(a, b *Element) int {
+		return cmp.Compare(boolValue(b.failed)+boolValue(b.suspect), boolValue(a.failed)+boolValue(a.suspect))
+	})
 	return all
 }
 
@@ -70,6 +72,10 @@ func (m *Model) revive(e *Element, from, to *Channel) {
 
 func (m *Model) endDelays() {
 	for _, ch := range m.Channels {
+		if ch.isolated != nil && ch.isolatedUntil <= m.Clock {
+			m.reached["a suspect outlasted its isolation"]++
+			ch.isolated, ch.isolatedUntil = nil, 0
+		}
 		for _, e := range ch.delayed() {
 			if e.due <= m.Clock {
 				if e.due = 0; e.Dead == nil && !e.failed {
@@ -89,6 +95,9 @@ func (m *Model) returnElement(c *Call, why machine.Ending) {
 		return
 	}
 	e := ch.Elements[i]
+	if e == ch.isolated {
+		ch.isolated, ch.isolatedUntil = nil, 0
+	}
 	switch e.holder = nil; {
 	case why == machine.EndAcked:
 		ch.Elements = slices.Delete(ch.Elements, i, i+1)
@@ -114,7 +123,8 @@ func (m *Model) returnElement(c *Call, why machine.Ending) {
 func (m *Model) failAttempt(ch *Channel, e *Element, c *Call, why machine.Ending) {
 	p, reason := ch.Policy, cmp.Or(c.reason, reasonOf(why))
 	if m.Version >= 12 {
-		e.failed = true
+		crashed := isLost(c, why) && 2*(c.Session.RenewedAt-c.since) < c.Session.TTL
+		e.failed, e.lost, e.suspect = true, isLost(c, why), crashed && (e.lost || e.attempts+1 == p.MaxAttempts)
 		m.recordFailure(ch, c, reason)
 	}
 	switch {

@@ -118,6 +118,7 @@ func (m *Model) nextDue() int64 {
 		due = min(due, at)
 	}
 	for _, ch := range m.Channels {
+		due = min(due, cmp.Or(ch.isolatedUntil, never))
 		for _, e := range ch.Elements {
 			due = min(due, cmp.Or(e.due, never))
 		}
