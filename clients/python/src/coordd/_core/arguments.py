@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from ..errors import Refused
 from . import codec
 from .messages import Json, encode, format_duration
-from .operations import Channel, Holdable
+from .operations import Channel, Holdable, Permits
 
 _MAX_IDLE_TIMEOUT = 3660 * 86_400
 _MAX_KEEP = 3_660 * 86_400  # seconds
@@ -117,7 +117,7 @@ def permits(name: str, value: int, weight: int, options: Json) -> Holdable:
     fields = {"name": check_name(name), "limit": check_count("value", value), **options}
     if weight != 1:
         fields["count"] = check_count("weight", weight, value)
-    return Holdable("semaphore", (name,), "semaphores:acquire", fields)
+    return Permits(name, fields)
 
 
 def candidate(name: str, value: str, options: Json) -> Holdable:

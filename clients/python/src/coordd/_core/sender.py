@@ -10,13 +10,11 @@ from ..errors import Error, OutcomeUnknown
 from ..progress import SendProgress
 from .calls import Calls
 from .messages import encode
-from .operations import Channel
+from .operations import MAX_BATCH, MAX_BATCH_SIZE, Channel
 from .runner import Runner
 from .spans import Spans, Subject
 from .waiting import Deadline, Flag, Job, Stopped
 
-_MAX_BATCH = 1_024  # elements
-_MAX_BATCH_SIZE = 240 << 10  # characters of base64
 _TIME_SLICE = 0.01  # seconds after which the caller checks for a cancellation or a lost hold
 
 
@@ -90,16 +88,16 @@ class Sender:
         return self._progress
 
     def _is_full(self) -> bool:
-        return len(self._buffer) >= 2 * _MAX_BATCH or self._size_added - self._size_removed >= 2 * _MAX_BATCH_SIZE
+        return len(self._buffer) >= 2 * MAX_BATCH or self._size_added - self._size_removed >= 2 * MAX_BATCH_SIZE
 
     async def _run(self, calls: Calls) -> bool:
-        limit, blocked = _MAX_BATCH, False
+        limit, blocked = MAX_BATCH, False
         await self._added.wait()
         while batch := await self._next_batch(1 if blocked else limit):
             sent = await self._send(calls, batch)
             blocked = sent < len(batch)
             if len(batch) > 1:  # the cluster also logs the elements that do not fit
-                limit = min(max(2 * sent, 2 if blocked else limit), _MAX_BATCH)
+                limit = min(max(2 * sent, 2 if blocked else limit), MAX_BATCH)
             elif blocked:
                 return False
             self._size_removed += sum(map(len, batch[:sent]))
@@ -113,7 +111,7 @@ class Sender:
             self._added = Flag()
             if self._finished or self._buffer:
                 batch = list(islice(self._buffer, limit))
-                return [text for text, size in zip(batch, accumulate(map(len, batch))) if size <= _MAX_BATCH_SIZE]
+                return [text for text, size in zip(batch, accumulate(map(len, batch))) if size <= MAX_BATCH_SIZE]
             await self._added.wait()
 
     async def _send(self, calls: Calls, batch: list[str]) -> int:

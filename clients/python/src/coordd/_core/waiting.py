@@ -89,6 +89,8 @@ class Flag:
 class Wait:
     """Suspends a coroutine until the socket is ready, the monotonic time has come or a flag is set, or less long."""
 
+    is_passive = False  # a task keeps such a wait in its event loop, instead of handing it to the client's thread
+
     def __init__(
         self, socket: native.Socket | None = None, event: int = native.READ, until: float = math.inf,
         flags: tuple[Flag, ...] = (),
@@ -98,6 +100,13 @@ class Wait:
         self.event = event
         self.until = until
         self.flags = flags
+
+    @staticmethod
+    def passively(seconds: float, *flags: Flag) -> Wait:
+        """Return a passive wait. It suits a coroutine that need not continue while its event loop is blocked."""
+        wait = Wait(None, native.READ, native.monotonic() + seconds, flags)
+        wait.is_passive = True
+        return wait
 
     def __await__(self) -> Generator[Wait]:
         """Hand the wait to whoever runs the coroutine."""
