@@ -160,7 +160,7 @@ race: race-concurrent race-other ## run the tests under the race detector, with 
 
 ### Test with other software
 
-.PHONY: test-clients test-python test-hosts test-redis test-console screenshots test-packages test-kubernetes compat
+.PHONY: test-clients test-python test-hosts test-redis test-bench test-console screenshots test-packages test-kubernetes compat
 
 # Flags for `make screenshots` and `make bench-console`; test/console/doc.go has examples.
 CONSOLEFLAGS ?=
@@ -190,6 +190,9 @@ test-hosts: test-binaries venv typescript test/hosts/testdata/node/node_modules 
 test-redis: ## run Redis client libraries against a cluster whose leader is killed; JAVA=1 adds those for Java, which need JDK 25 and Maven 3.10
 	if command -v npm >/dev/null; then $(MAKE) test/redis/testdata/clients/node_modules; fi
 	$(GOTEST) -v ./test/redis -run TestClients -args -full $(if $(filter 1,$(JAVA)),-java)
+
+test-bench: test-binaries venv bench-libraries ## run each workload of the benchmark's part "speed" briefly, with all clients, JetStream and etcd
+	$(GOTEST) ./test/bench -run 'TestSpeed$$' -args -full
 
 test-console: test/console/testdata/axe/node_modules ## test the console in headless Chromium
 	$(CONSOLETEST) -v
@@ -312,7 +315,7 @@ BENCHFLAGS ?=
 
 # Redis, redis-py and ZooKeeper are measured if the Debian packages redis-server, python3-redis and zookeeper are installed.
 # The setting that simulates latency needs Linux and iproute2.
-bench: ## measure everything in about half an hour, and compare with other systems; results in bench-results/
+bench: ## measure everything in about an hour, and compare with other systems; results in bench-results/
 	if command -v npm >/dev/null; then $(MAKE) bench-libraries; fi
 	if command -v $(PYTHON) >/dev/null; then $(MAKE) venv; fi
 	$(GO) run ./test/bench -out bench-results $(BENCHFLAGS)
@@ -336,7 +339,7 @@ bench-console: ## measure how fast the console's pages load, and what an open pa
 .PHONY: test-binaries typescript venv bench-libraries
 
 # All tests share these programs; see daemons.Build.
-test-system test-etcd test-etcd-installed test-clients test-hosts drill compat: export TEST_BINARIES = $(CURDIR)/bin/test
+test-system test-etcd test-etcd-installed test-clients test-hosts test-bench drill compat: export TEST_BINARIES = $(CURDIR)/bin/test
 test-clients test-python test-hosts: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
 test-binaries:
 	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
@@ -353,10 +356,10 @@ typescript: clients/typescript/dist/index.mjs
 clients/typescript/dist/index.mjs: clients/typescript/node_modules $(wildcard $(addprefix clients/typescript/,src src/* *.json bundle.mjs))
 	cd clients/typescript && rm -f dist/index.mjs && npm run build
 
-bench-libraries: typescript test/redis/testdata/clients/node_modules
+bench-libraries: typescript test/bench/driver/node_modules test/redis/testdata/clients/node_modules
 
 # The tests run the python3 in PATH. To run one without make, activate the environment first.
-test-clients test-python test-hosts test-packages test-kubernetes compat drill lint-clients bench bench-fleet: export PATH := $(CURDIR)/bin/venv/bin:$(PATH)
+test-clients test-python test-hosts test-bench test-packages test-kubernetes compat drill lint-clients bench bench-fleet: export PATH := $(CURDIR)/bin/venv/bin:$(PATH)
 
 PIPINSTALL := -m pip install -q --disable-pip-version-check
 

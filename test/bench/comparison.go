@@ -66,16 +66,18 @@ func (c *comparison) row(u *subject, w loop.Workload) *row {
 }
 
 func (r *row) summarize() {
-	median := func(figure func(turn) float64) float64 {
-		var all []float64
-		for _, t := range r.Turns {
-			all = append(all, figure(t))
-		}
-		m, _, _ := estimate(all)
-		return m
-	}
+	median := func(figure func(turn) float64) float64 { return medianOfTurns(r.Turns, figure) }
 	r.Total.speed = speedOf(loop.Sample{PerSecond: median(turn.rate), Latencies: r.latencies})
 	r.Total.cost = cost{time.Duration(median(turn.client)), time.Duration(median(turn.server)), time.Duration(median(turn.followers))}
+}
+
+func medianOfTurns(turns []turn, figure func(turn) float64) float64 {
+	var all []float64
+	for _, t := range turns {
+		all = append(all, figure(t))
+	}
+	median, _, _ := estimate(all)
+	return median
 }
 
 // estimate returns the median of the values, and the interval of the sign test, which contains the true median with
@@ -92,9 +94,13 @@ func (r *row) ratio(other *row, figure func(turn) float64) string {
 	if other == nil || other == r {
 		return ""
 	}
+	return ratioOfTurns(r.Turns, other.Turns, figure)
+}
+
+func ratioOfTurns(turns, others []turn, figure func(turn) float64) string {
 	var ratios []float64
-	for i, t := range r.Turns {
-		ratios = append(ratios, figure(t)/figure(other.Turns[i]))
+	for i, t := range turns {
+		ratios = append(ratios, figure(t)/figure(others[i]))
 	}
 	median, low, high := estimate(ratios)
 	return fmt.Sprintf("%.2f (%.2f-%.2f)", median, low, high)

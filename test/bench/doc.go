@@ -1,11 +1,14 @@
-// Command bench compares the performance of coordd with other lock services and with other coordd
-// builds. It runs real processes on the local machine, and they sync their data to disk. Measurements
+// Command bench compares the performance of coordd with other lock services, with a replicated queue and with other
+// coordd builds. It runs real processes on the local machine, and they sync their data to disk. Measurements
 // are interleaved because the speed of a shared machine varies over time. Compare results only within
 // a run. If a system or library is not installed, bench skips it. docs/performance.md has the main results, and
 // test/bench/RESULTS.md the others.
 //
-//	make bench                                     # everything, in about half an hour
+//	make bench                                     # everything, in about an hour
 //	go run ./test/bench -settings local -parts pairs -only 'coordd,|etcd'
+//	go run ./test/bench -parts speed -only ' (work|put) .*size=64$'
+//	go run ./test/bench -parts speed -only 'coordd, .* (latency|lock) ' -release b101c7f6
+//	go run ./test/bench -parts speed -only 'go work' -callers 4,1000 -sizes 2000 -profiles profiles
 //	go run ./test/bench -parts builds -release b101c7f6
 //	go run ./test/bench -settings production -parts pairs -only 'etcd, uncontended, \d+ callers?$'
 //	go run ./test/bench -settings local -parts failover -only 'coordd.*killed' -engine etcd-external
@@ -38,9 +41,7 @@
 //     comparison, it runs redis-py and ioredis against redis-server.
 //   - failover: measures how long locks are unavailable after the leader fails, broken down by phase.
 //     Use -engine to measure coordd on embedded or external etcd.
-//   - send: pipes lines into "coordctl send --lines" while "coordctl recv" or concurrent Go receivers
-//     drain the channel, and checks that each line arrives once and in order. It also kills the leader
-//     halfway, and sends ten times the input.
+//   - speed: compares channels with NATS JetStream and the other primitives with etcd, through every client. See below.
 //   - redis-pairs: runs redsync against both coordd's Redis port and redis-server.
 //
 // The remaining parts normally run only in the local setting. To run them in the production setting
@@ -48,9 +49,6 @@
 //
 //   - etcd-faults: partitions, pauses or kills the leader or a follower of an external etcd cluster. It fails
 //     if a held lock is lost, or if throughput does not return to 80% within 10 s and stay there on average.
-//   - queue: measures how much a permanently failing job delays the other jobs in a work queue.
-//   - worker: compares the throughput of Chan.Work with that of hand-written loops that use
-//     Deliveries. It also tracks memory use while processing a million jobs.
 //   - redis-fairness: measures how fairly Redis clients and native clients share a lock, with and
 //     without --redis-queue. Native clients wait in a queue. Redis clients poll with redsync, retrying
 //     with the same lock value after a random delay. Each client holds the lock for 5 ms, then sleeps
@@ -60,19 +58,55 @@
 //     sends its release script after each failed attempt. Meanwhile, the holder extends its key and ten native
 //     sessions renew their leases, all with a 2 s TTL. The benchmark fails if the key or any lease expires.
 //
-// When a benchmark uses Go clients, a checker verifies that locks are mutually exclusive and that
+// When a lock benchmark uses Go clients, a checker verifies that locks are mutually exclusive and that
 // fencing tokens increase. The command exits with status 1 on a violation.
+//
+// # Queues and other primitives
+//
+// The part "speed" measures cases such as "typescript work callers=256 size=64": a client, a workload, the number of
+// concurrent callers, and the size of an element or value. The clients are go, python (with threads), asyncio,
+// typescript and coordctl. Package workload describes the workloads, and speed_cases.go lists the cases. -only is matched
+// against "SYSTEM, CASE", where the system is coordd, JetStream, JetStream 5000 or etcd. Use -callers, -sizes and -job
+// to try other parameters, and -profiles to save CPU profiles of the leader, a follower and the Go driver.
+//
+// The systems take turns, in alternating order. The number of operations is adjusted so that each turn takes about
+// -measure, but a backlog is limited to 48 MiB. The report shows the ratios between turns of the same round, and
+// coordd's log entries per operation. A run fails if a job is lost or repeated, or if an acknowledgement is missing.
+//
+// The comparison with JetStream uses this method:
+//
+//   - Both systems have three replicas and sync every write ("sync_interval: always"). JetStream has a work queue
+//     stream with one durable pull consumer. One server leads both, and the clients connect to it.
+//   - Both sides use the same language, and encode and decode each element as JSON. nats-py stands in for both Python
+//     clients, and JetStream's Go client for coordctl.
+//   - JetStream's workers prefetch 500 messages, which is the Go client's default, or 5,000 as "JetStream 5000". Up to
+//     10,000 messages may be unacknowledged. In Python and TypeScript, jobs run directly in the receive loop.
+//   - JetStream's workers wait only for the confirmation of their last acknowledgement, which is committed after the
+//     others. coordd's workers return when the channel is closed and every acknowledgement is committed.
+//   - A bulk send to JetStream publishes asynchronously, with up to 4,000 messages or 4 MiB in flight.
+//
+// etcd lacks most primitives, so its driver makes only the reads or writes that any implementation would need.
+// coordctl is compared with etcdctl, and times include starting the program. Its "recv" prints a backlog, and its "work"
+// starts a process for each job. Four more cases use a large state, whose size is set by -objects and -state:
+//
+//   - list: prints the small objects.
+//   - backup: saves a snapshot.
+//   - restart: from the start of three killed nodes until all are ready and a read succeeds.
+//   - restore: from a backup and empty data directories until a read succeeds, including the start of the new nodes.
+//
+// bench builds nats-server and etcd's programs at the versions in test/go.mod. "make bench" installs JetStream's
+// clients for Python and TypeScript.
 //
 // # Comparing builds
 //
-// Three benchmarks can compare coordd versions: "builds", "clients" and "redis-pairs". Use
+// Four benchmarks can compare coordd versions: "builds", "clients", "speed" and "redis-pairs". Use
 // -build to compare against another server binary, or -release to compare against a release's server
 // and clients. Each version gets its own cluster. The benchmark alternates between the running
-// clusters, measuring each for 100 to 400 ms, and computes ratios from consecutive measurements.
+// clusters, measuring each for less than a second, and computes ratios from consecutive measurements.
 //
 // Each ratio is reported with a confidence interval based on the variation between measurements. The
 // real uncertainty is larger, because even two clusters of the same build perform differently. To
-// confirm a difference of a few percent, increase -rounds. Every benchmark except "clients" starts new
+// confirm a difference of a few percent, increase -rounds. Every benchmark except "clients" and "speed" starts new
 // clusters for each round.
 //
 // # Fleets

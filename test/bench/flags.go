@@ -25,7 +25,7 @@ type options struct {
 	warmNode      int
 	kills         int
 	faultTime     time.Duration
-	sendSample    int
+	speed         speedConfig
 	dir, out      string
 	programs      string
 	onlyPrepare   bool
@@ -58,7 +58,6 @@ func parse(args []string) (options, error) {
 	f.DurationVar(&s.measure, "measure", 800*time.Millisecond, "time for which a row is measured in each round")
 	f.IntVar(&s.kills, "kills", 16, "number of leaders to kill")
 	f.DurationVar(&s.faultTime, "fault-time", 15*time.Second, "duration of each fault in the part etcd-faults")
-	f.IntVar(&s.sendSample, "send-sample", 2000, "number of lines for the runs of the part send that need a commit per line")
 	f.StringVar(&s.dir, "dir", ".", "directory for the data of the nodes; the local setting measures its disk")
 	f.StringVar(&s.out, "out", "", "add the results to those in this directory, and draw "+plotFile)
 	f.StringVar(&s.programs, "programs", "", "keep the programs in this directory; those that are there are not built again")
@@ -66,13 +65,14 @@ func parse(args []string) (options, error) {
 	f.StringVar(&s.coordd, "coordd", "", "path of the coordd program; the default is a new build")
 	f.Func("build", "compare with the coordd program `NAME=PATH` and the current clients; may be repeated", s.addBuild)
 	f.StringVar(&s.release, "release", "", "compare with the nodes and clients of this `commit`")
-	f.StringVar(&s.python, "python", "python3", "the Python for the part clients")
+	f.StringVar(&s.python, "python", "python3", "the Python for the parts clients and speed")
 	f.IntVar(&s.backupMiB, "backup", 0, "instead save, restore and compare a cluster with this many MiB of values")
 	f.StringVar(&s.engine, "engine", "raft", "with -backup, -fleet or the part failover: raft or etcd (embedded); the last two also accept "+externalEtcd)
 	f.StringVar(&s.teams, "teams", "", "instead let one team use up its share of these resources: sessions,maps,map_bytes,channels,channel_bytes")
 	f.StringVar(&s.fill, "fill", "", "instead let one team fill small nodes with each of these: payloads,objects,sessions,watches,observers,reads,clients,holders; combine them as in payloads+clients=1000")
 	f.IntVar(&s.memoryMiB, "memory", 460, "with -fill: the memory budget of a node in MiB, or 0 for the default")
 	f.IntVar(&s.diskMiB, "disk", 0, "with -fill: give each node a file system of this many MiB; requires root")
+	s.speed.addFlags(f)
 	s.scale.addFlags(f)
 	s.fleet.addFlags(f)
 	if err := f.Parse(args); err != nil {
@@ -81,8 +81,8 @@ func parse(args []string) (options, error) {
 	if f.NArg() > 0 {
 		return s, fmt.Errorf("unexpected argument %q", f.Arg(0))
 	}
-	if s.rounds < 1 || s.kills < 1 || s.sendSample < 1 || s.measure <= 0 {
-		return s, errors.New("-rounds, -kills, -send-sample and -measure have to be positive")
+	if s.rounds < 1 || s.kills < 1 || s.speed.objects < 1 || s.measure <= 0 {
+		return s, errors.New("-rounds, -kills, -objects and -measure have to be positive")
 	}
 	if s.fleet.ttl < time.Second || s.fleet.perWorker < 0 {
 		return s, errors.New("-fleet-ttl must be at least 1s, and -fleet-per-process must not be negative")

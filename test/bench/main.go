@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"sync"
 	"syscall"
 
 	"coordd.dev/test/bench/latency"
@@ -19,11 +20,12 @@ import (
 type bench struct {
 	options
 	root   string  // of the checkout
-	etcd   string  // path of the program
 	builds []build // the current one first
 	dir    string  // for the data of the nodes; removed at the end
 	text   io.Writer
 	report report
+
+	etcd, etcdctl, etcdutl, natsServer string // paths of the peers' programs, if they are needed
 }
 
 // A part is one of the measurements, with clusters of its own.
@@ -42,9 +44,7 @@ func parts() []part {
 		{"clients", (*bench).measureClients, true},
 		{"failover", (*bench).measureFailover, true},
 		{"etcd-faults", (*bench).measureEtcdFaults, false},
-		{"queue", (*bench).measureQueue, false},
-		{"worker", (*bench).measureWorker, false},
-		{"send", (*bench).measureSend, true},
+		{"speed", (*bench).measureSpeed, true},
 		{"redis-pairs", (*bench).measureRedisPairs, true},
 		{"redis-fairness", (*bench).measureFairness, false},
 		{"redis-polling", (*bench).measurePolling, false},
@@ -70,6 +70,8 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 			return runHolder(ctx, args[1:], os.Stdin, out)
 		case productionCommand:
 			setting, args = production, args[1:]
+		case peerDriverCommand:
+			return runPeerDriver(ctx, args[1:], os.Stdin, out)
 		case fleetCommand:
 			return runFleetWorker(ctx, args[1:], os.Stdin, out)
 		}
@@ -135,4 +137,15 @@ func (b *bench) newDir(name string) (string, error) {
 		return "", fmt.Errorf("make a directory: %w", err)
 	}
 	return dir, nil
+}
+
+// inParallel calls f with 0 to n-1, all at the same time.
+func inParallel(n int, f func(int) error) error {
+	errs := make([]error, n)
+	var calls sync.WaitGroup
+	for i := range errs {
+		calls.Go(func() { errs[i] = f(i) })
+	}
+	calls.Wait()
+	return errors.Join(errs...)
 }

@@ -50,7 +50,7 @@ func TestPlot(t *testing.T) {
 	dir := t.TempDir()
 	for _, r := range []report{
 		{Setting: local, Baseline: &baseline{}, Pairs: []result{{"coordd", ownLocks(1), speed{PerSecond: 100}}}},
-		{Setting: local, Queue: &queueReport{}}, // must keep the pairs
+		{Setting: local, Failover: &failoverReport{}}, // must keep the pairs
 		{Setting: production, Baseline: &baseline{}, Pairs: []result{{"etcd", ownLocks(8), speed{PerSecond: 1000}}}},
 	} {
 		if err := r.write(dir); err != nil {

@@ -46,16 +46,22 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 	if b.coordd == "" {
 		b.coordd = program("coordd", daemons.CoorddPackage)
 	}
-	if b.hasPart("pairs", "failover", "etcd-faults") || b.fleet.uses(etcdFleet) {
+	if b.hasPart("pairs", "failover", "etcd-faults") || b.fleet.uses(etcdFleet) || b.hasSpeedRow(etcdSystem, nil) {
 		b.etcd = program("etcd", daemons.EtcdPackage)
 	}
+	if b.hasSpeedRow(etcdSystem, func(c speedCase) bool { return c.client == viaCoordctl }) {
+		b.etcdctl, b.etcdutl = program("etcdctl", "go.etcd.io/etcd/etcdctl/v3"), program("etcdutl", "go.etcd.io/etcd/etcdutl/v3")
+	}
+	if b.hasSpeedRow(jetStreamSystem, nil) || b.hasSpeedRow(jetStream5000, nil) {
+		b.natsServer = program("nats-server", "github.com/nats-io/nats-server/v2")
+	}
 	b.builds = append([]build{{name: presentBuild, coordd: b.coordd}}, b.otherNodes...)
-	if b.hasPart("builds", "clients") {
+	if b.hasPart("builds", "clients", "speed") {
 		for i := range b.builds {
 			b.builds[i].driver, b.builds[i].source = program("driver", driverPackage), b.root
 		}
 	}
-	if b.hasPart("send") || b.teams != "" || b.fill != "" {
+	if b.hasPart("speed") || b.teams != "" || b.fill != "" {
 		for i := range b.builds {
 			b.builds[i].coordctl = program("coordctl", daemons.CoordctlPackage)
 		}
@@ -67,7 +73,7 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 			b.progress("building release %s", b.release)
 			errs = append(errs, buildRelease(ctx, b.root, b.release, dir))
 		}
-		if b.hasPart("clients") || b.fleet.uses(typeScriptFleet) {
+		if b.hasPart("clients", "speed") || b.fleet.uses(typeScriptFleet) {
 			errs = append(errs, buildTypeScript(ctx, b.root, dir))
 		}
 		b.builds = append(b.builds, r)
@@ -77,6 +83,13 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 
 func (b *bench) hasPart(names ...string) bool {
 	return slices.ContainsFunc(b.parts, func(p part) bool { return slices.Contains(names, p.name) })
+}
+
+// hasSpeedRow reports whether the part "speed" measures a system, in a case that matches unless that is nil.
+func (b *bench) hasSpeedRow(system string, matches func(speedCase) bool) bool {
+	return b.hasPart("speed") && slices.ContainsFunc(b.speedCases(), func(c speedCase) bool {
+		return slices.Contains(b.systemsOf(c), system) && (matches == nil || matches(c))
+	})
 }
 
 // buildRelease extracts a commit into dir. It then builds coordd, coordctl and the current benchmark driver
@@ -89,7 +102,7 @@ func buildRelease(ctx context.Context, root, commit, dir string) error {
 		return err
 	}
 	err := os.RemoveAll(filepath.Join(dir, "test")) // with its go.mod, so that the driver joins the module of the client
-	for _, pkg := range []string{"test/bench/loop", "test/bench/fleet", driverDir} {
+	for _, pkg := range []string{"test/bench/loop", "test/bench/fleet", "test/bench/workload", driverDir} {
 		err = errors.Join(err, os.CopyFS(filepath.Join(dir, pkg), os.DirFS(filepath.Join(root, pkg))))
 	}
 	if err != nil {

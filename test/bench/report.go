@@ -25,9 +25,7 @@ type report struct {
 	Clients    comparison        `json:"clients,omitempty"`
 	Failover   *failoverReport   `json:"failover,omitempty"`
 	EtcdFaults []etcdFaultResult `json:"etcd_faults,omitempty"`
-	Queue      *queueReport      `json:"queue,omitempty"`
-	Worker     *workerReport     `json:"worker,omitempty"`
-	Send       []sendResult      `json:"send,omitempty"`
+	Speed      []*speedRow       `json:"speed,omitempty"`
 	Backup     []backupStep      `json:"backup,omitempty"`
 	Scale      *scaleReport      `json:"scale,omitempty"`
 

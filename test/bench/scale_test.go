@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -18,9 +19,9 @@ import (
 	"coordd.dev/internal/testenv"
 )
 
-// The holder process runs this test binary, which then behaves like the command.
+// Child processes run this test binary, which then behaves like the command.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && (os.Args[1] == holderCommand || os.Args[1] == fleetCommand) {
+	if len(os.Args) > 1 && slices.Contains([]string{holderCommand, fleetCommand, peerDriverCommand}, os.Args[1]) {
 		if err := run(context.Background(), os.Args[1:], os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, "bench:", err)
 			os.Exit(1)

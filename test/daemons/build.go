@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -51,7 +52,7 @@ func commandName(pkg string) string {
 	if pkg == EtcdPackage {
 		return "etcd"
 	}
-	return path.Base(pkg)
+	return path.Base(regexp.MustCompile(`/v\d+$`).ReplaceAllString(pkg, "")) // as go build names it
 }
 
 // buildTo builds a command, unless the file out is up to date.

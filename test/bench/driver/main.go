@@ -1,12 +1,14 @@
-// Command driver runs lock/unlock cycles with the Go client on behalf of the benchmark. Keeping it in
+// Command driver runs workloads with the Go client on behalf of the benchmark. Keeping it in
 // a separate program lets the benchmark build it against a released client and measure its CPU time.
 //
 //	driver awaited|not-awaited ENDPOINTS
+//	driver speed ENDPOINTS
 //	driver fleet
 //
 // The driver reads one [loop.Request] per line from standard input and responds with a [loop.Sample], both encoded as
 // JSON. driver.py and driver.mjs do the same for the other clients, but always use one lock per caller and never
-// pause. With the argument "fleet", the driver is a worker of package [fleet] instead.
+// pause. With the argument "speed", the driver runs the requests of package [workload] instead. With "fleet", it is
+// a worker of package [fleet].
 package main
 
 import (
@@ -20,6 +22,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/test/bench/fleet"
 	"coordd.dev/test/bench/loop"
+	"coordd.dev/test/bench/workload"
 )
 
 const (
@@ -40,9 +43,17 @@ func run(ctx context.Context, args []string) error {
 	if len(args) == 1 && args[0] == "fleet" {
 		return fleet.Serve(ctx, fleet.NewCoordd, os.Stdin, os.Stdout)
 	}
+	if len(args) == 2 && args[0] == "speed" {
+		c, err1 := client.Dial(ctx, args[1], client.WithName("bench"), client.WithTTL(ttl))
+		workers, err2 := client.Dial(ctx, args[1], client.WithName("bench"), client.WithTTL(ttl))
+		if err := errors.Join(err1, err2); err != nil {
+			return err
+		}
+		return workload.Serve(ctx, workload.Coordd(c, workers), os.Stdin, os.Stdout)
+	}
 	kinds := map[string]func(*client.Mutex) loop.Mutex{"awaited": loop.Awaited, "not-awaited": loop.NotAwaited}
 	if len(args) != 2 || kinds[args[0]] == nil {
-		return errors.New("usage: driver awaited|not-awaited ENDPOINTS")
+		return errors.New("usage: driver awaited|not-awaited|speed ENDPOINTS")
 	}
 	var sessions []*client.Client
 	for requests := json.NewDecoder(os.Stdin); requests.More(); {
