@@ -21,15 +21,12 @@ func (t *Table) Isolate(id core.ID, obj core.Object, until core.Clock) {
 	}
 }
 
-// EndIsolation ends a channel's isolation if it is due to end, and reports whether it was.
-func (t *Table) EndIsolation(obj core.Object) bool {
-	c, _ := t.channels.Get(obj)
-	if c.isolation.until == 0 || c.isolation.until > t.now {
-		return false
+// EndIsolation ends a channel's isolation if it is due to end.
+func (t *Table) EndIsolation(obj core.Object) {
+	if c, _ := t.channels.Get(obj); c.isolation.until != 0 && c.isolation.until <= t.now {
+		c.isolation = isolation{}
+		t.channels.Put(obj, c)
 	}
-	c.isolation = isolation{}
-	t.channels.Put(obj, c)
-	return true
 }
 
 // markLost records whether a failed attempt ended with a lost session, and whether its element is now a suspect.

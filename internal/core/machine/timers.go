@@ -122,7 +122,7 @@ func (m *Machine) fireChannel(on core.Object) (extra int64) {
 		m.channelChanged(on, false)
 		return MaxTimersPerEntry
 	}
-	if !m.channels.EndIsolation(on) {
+	if m.channels.EndIsolation(on); m.dueAt(on) <= m.clock { // an expired session may have ended the isolation already
 		if work := m.channels.EndDelay(on); m.version >= core.VersionOfBacklogs {
 			extra = work - 1
 		}
