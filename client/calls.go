@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,9 +126,15 @@ func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, en
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.wakeSender()
+	if nack := body.GetNack(); nack != nil && !nack.GetPermanent() {
+		h.requeuePrefetched()
+	}
 	switch {
+	case h.member.reported:
+		s.applyEvents()
+		return nil, cmp.Or(h.endError(), ErrReleased)
 	case h.request.worker && !s.isEnding && endedByClose(h.endError()) && s.calls[h.call.id] != nil:
-		c.id = s.protocol.StartEndingHold(h.call.id, body) // a job may finish while Close waits for it
+		s.startEnding(h, body, c) // a job may finish while Close waits for it
 	case h.end.Load() != nil:
 		if endsHold {
 			s.sendEnd(h, true) // the cluster revokes the entire session if a revoked hold is not released
@@ -139,13 +146,22 @@ func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, en
 		s.endUse(h)
 		c.endsHold = h
 		h.pendingEnds.Add(1)
-		c.id = s.protocol.StartEndingHold(h.call.id, body)
+		s.startEnding(h, body, c)
 	default:
 		c.id = s.protocol.StartOnHold(h.call.id, body)
 	}
 	s.calls[c.id] = c
 	s.applyEvents()
 	return c, nil
+}
+
+// startEnding starts a call that releases h on success. The caller must hold s.mu.
+func (s *session) startEnding(h *hold, body *coordv1.Op, c *call) {
+	if b := h.member.batch; b != nil {
+		b.endMemberWith(h, body, c)
+	} else {
+		c.id = s.protocol.StartEndingHold(h.call.id, body)
+	}
 }
 
 // startUnawaited sends an operation on h without waiting for the result.

@@ -213,6 +213,9 @@ func (s *session) flush(leave bool) bool {
 		return false
 	}
 	for _, c := range s.calls {
+		if c.hold != nil && c.hold.batch != nil {
+			c.hold.batch.sendAcks()
+		}
 		switch h := c.hold; {
 		case h == nil:
 		case s.interrupts(h):

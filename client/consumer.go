@@ -7,9 +7,12 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"sync/atomic"
+	"time"
 
 	"coordd.dev/internal/rpc/retry"
 )
+
+const mayRunAgain = "job finished, but it may run again"
 
 var errGoexit = errors.New("the function called runtime.Goexit")
 
@@ -66,6 +69,15 @@ func (s *consumer[T]) take() (*Delivery[T], error) {
 			return s.takeDuringBackoff(ch)
 		}
 	}
+	if s.finished != nil && s.ahead.isActive() {
+		s.acknowledgeAndWait() // otherwise a crash in the next job would cost this one an attempt
+	}
+	switch job, err := ch.nextPrefetched(s.ahead); {
+	case err != nil:
+		return nil, err
+	case job != nil:
+		return s.accept(job, s.pace.admit(job.Attempt)), nil
+	}
 	return s.takeAny(ch, ch.cfg.priority)
 }
 
@@ -110,13 +122,16 @@ func (s *consumer[T]) takeAny(ch *Chan[T], priority int) (*Delivery[T], error) {
 	if err != nil {
 		return nil, err
 	}
+	if backingOff, _ := s.pace.state(); !backingOff {
+		s.ahead.noteBacklog(s.receive.request, s.receive.backlog)
+	}
 	return s.accept(job, s.pace.admit(job.Attempt)), nil
 }
 
 func (s *consumer[T]) request(ch *Chan[T], priority int) *acquireRequest {
 	cfg := ch.cfg
 	cfg.priority = priority
-	r := ch.deliveryRequest(cfg)
+	r := ch.prefetchingRequest(cfg, s.ahead)
 	r.worker, r.open = true, &s.open
 	return r
 }
@@ -141,8 +156,9 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 	if s.current.Store(job.hold); s.working.Err() != nil {
 		s.interrupt()
 	}
-	err, returned := errGoexit, false
+	err, returned, began := errGoexit, false, time.Now()
 	defer func() {
+		s.ahead.observe(time.Since(began))
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n\n%s", p, debug.Stack())
 		} else if !returned {
@@ -170,7 +186,8 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 	if s.finished != nil || job.acknowledged.Load() { // a rejected or requeued job says nothing about the worker
 		s.pace.succeeded()
 	}
-	if job.hold.endError() != nil { // acknowledge now, because Close stops waiting when run returns
+	// Close stops waiting when run returns. Other acknowledgements follow the next receive, unless there may be none.
+	if job.hold.endError() != nil || job.hold.member.batch != nil {
 		s.acknowledge()
 	}
 }
@@ -208,10 +225,25 @@ func (s *consumer[T]) acknowledge() {
 	if job == nil {
 		return
 	}
+	if job.hold.member.batch != nil {
+		s.finished = nil
+		s.warnIfUnacknowledged(job, s.session.acknowledgeMember(job.hold))
+		return
+	}
 	s.checkAck()
 	c, err := s.session.startOnHold(s.answering, job.hold, acknowledgeOp(), true)
 	s.finished, s.sent, s.ack = nil, job, c
 	s.warnIfUnacknowledged(job, err)
+}
+
+// acknowledgeAndWait is like acknowledge, but waits for the response unless the worker stops receiving.
+func (s *consumer[T]) acknowledgeAndWait() {
+	if s.acknowledge(); s.ack == nil {
+		return
+	}
+	if e, interrupted := s.session.awaitUntil(s.taking, "acknowledge", s.ack, waitTimers{}); interrupted == nil {
+		s.ack.complete(e) // for checkAck
+	}
 }
 
 // checkAck logs a warning if the previous job could not be acknowledged. If the cluster has not
@@ -234,7 +266,7 @@ func (s *consumer[T]) checkAck() {
 
 func (s *consumer[T]) warnIfUnacknowledged(job *Delivery[T], err error) {
 	if err != nil {
-		s.logger(job).Warn("job finished, but it may run again", "err", err)
+		s.logger(job).Warn(mayRunAgain, "err", err)
 	}
 }
 

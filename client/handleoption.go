@@ -55,6 +55,7 @@ type handleConfig struct {
 	wanted      bool
 
 	maxWorkerBackoff time.Duration
+	noPrefetch       bool
 
 	invalid error // why the options cannot be applied, or nil
 }

@@ -36,6 +36,9 @@ type hold struct {
 	id        holdID        // identifies the hold in the cluster
 	kept      *keptHold     // nil unless a Mutex may retain the hold between Lock calls
 
+	batch  *batch     // nil unless the hold is on a batch
+	member membership // guarded by session.mu
+
 	wanted    chan struct{} // nil without WithWanted; set at the grant
 	spanEnded chan struct{} // nil unless the hold is traced
 
@@ -351,7 +354,7 @@ func (h *hold) setLost(reason Reason, detail string) bool {
 	if reason == ReasonRevoked && lost.Held < instantRecall {
 		go h.session.renewNow() // in a goroutine, because it needs session.mu
 	}
-	if f := h.session.cfg.onLost; f != nil && reason != ReasonClosed {
+	if f := h.session.cfg.onLost; f != nil && reason != ReasonClosed && h.batch == nil {
 		go f(lost) // not awaited, because user code may exit the process
 	}
 	return true

@@ -52,6 +52,7 @@ func sweptOptions() []sweptOption {
 		{"WithKeep", client.WithKeep(time.Minute), []client.Kind{once}, keepsResult, nil},
 		{"WithIdleTimeout", client.WithIdleTimeout(time.Second), []client.Kind{semaphore}, isDeletedWhenIdle, nil},
 		{"WithMaxWorkerBackoff", client.WithMaxWorkerBackoff(0), []client.Kind{channel}, retriesWithoutBackoff, nil},
+		{"WithoutPrefetch", client.WithoutPrefetch(), []client.Kind{channel}, holdsOneJob, nil},
 	}
 }
 
@@ -100,6 +101,18 @@ func retriesWithoutBackoff(x *optionScene) bool {
 	x.fail(errStopped)
 	settle()
 	return x.callbacks.Load() > 1
+}
+
+// holdsOneJob uses a second channel, because the scene's has no backlog.
+func holdsOneJob(x *optionScene) bool {
+	jobs, holds := client.NewChan[int](x.c, x.name+"/backlog", 20, x.opts...), map[client.HoldID]bool{}
+	x.must(errOf(jobs.SendAll(background, slices.Values(span(1, 20)))))
+	jobs.Close()
+	x.must(jobs.Work(background, 1, func(ctx context.Context, _ job) error {
+		holds[client.LineageFrom(ctx)[0]] = true
+		return nil
+	}))
+	return len(holds) == 20
 }
 
 func endings() []ending {

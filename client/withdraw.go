@@ -19,7 +19,7 @@ const withdrawTimeout = 10 * time.Second
 // s.mu.
 func (s *session) isReceiving() bool {
 	for _, c := range s.calls {
-		if slices.ContainsFunc(c.requests, (*acquireRequest).receives) {
+		if c.hold != nil && c.hold.batch != nil || slices.ContainsFunc(c.requests, (*acquireRequest).receives) {
 			return true
 		}
 	}

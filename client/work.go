@@ -30,6 +30,9 @@ const (
 // The context passed to f is cancelled if the delivery is lost. Work itself keeps running through lost
 // deliveries, cluster outages, exhausted quotas and temporary loss of permission.
 //
+// If ch has a backlog of short jobs, Work prefetches about 10 ms of them, so that they share commits. It
+// requeues any that it has not started after 40 ms. See [WithoutPrefetch].
+//
 // After a failure, Work backs off until a job succeeds. It lets other waiting receivers go first, and
 // retries only one failed job per interval. This keeps a broken worker from exhausting the attempts of
 // valid jobs. The interval starts at 100 ms and doubles up to a maximum ([WithMaxWorkerBackoff], 10 s by
@@ -62,6 +65,8 @@ func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context
 	w.channel.Store(ch)
 	w.taking, w.stop = context.WithCancel(ctx)
 	defer w.stop()
+	w.ahead = &prefetcher{session: ch.session, ctx: w.taking, concurrency: concurrency, open: &w.open}
+	defer context.AfterFunc(w.taking, w.ahead.stop)()
 	var endWork, endAnswers context.CancelFunc
 	w.working, endWork = withGrace(w.taking, grace)
 	defer endWork()
@@ -72,6 +77,7 @@ func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context
 		w.startConsumer()
 	}
 	w.consumers.Wait()
+	w.ahead.stop()
 	defer time.AfterFunc(withdrawTimeout, endAnswers).Stop()
 	ch.session.awaitWithdrawal(w.answering, &w.open)
 	w.acknowledgements.Wait()
@@ -86,6 +92,7 @@ type worker[T any] struct {
 	f       func(context.Context, *Delivery[T]) error
 	channel atomic.Pointer[Chan[T]] // a handle with the capacity that the cluster last accepted
 	pace    *pacer
+	ahead   *prefetcher
 	loop    *loop
 	open    counter // receives and jobs that the cluster has not ended yet
 

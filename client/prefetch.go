@@ -1,0 +1,220 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/clientsession"
+)
+
+const (
+	// prefetchWork is the most work that a worker requests ahead. It covers a few commits. A worker whose jobs take
+	// longer does not prefetch, because it would gain little.
+	prefetchWork = 10 * time.Millisecond
+
+	// maxPrefetchWait is how long a job may wait in a batch, where no other worker can get it.
+	maxPrefetchWait = 40 * time.Millisecond
+
+	minBacklog    = 8 // for a shorter backlog, the extra requests cost more than they save
+	firstPrefetch = 16
+)
+
+// WithoutPrefetch makes [Chan.Work] and [Chan.Deliveries] receive each job only when they can start it. Use it if a job
+// with a higher priority must not wait behind a few milliseconds of others. Short jobs then run much more slowly,
+// because each one needs its own commit.
+func WithoutPrefetch() HandleOption {
+	return handleOption{"WithoutPrefetch", kinds(KindChan), func(c *handleConfig) { c.noPrefetch = true }}
+}
+
+// A prefetcher requests batches of jobs before a worker needs them, so that short jobs share commits. It is idle until
+// an ordinary receive reports a backlog. The cluster applies a session's calls in order, so the batches and the
+// ordinary receives get the jobs in the order of the channel.
+type prefetcher struct {
+	session     *session
+	ctx         context.Context //nolint:containedctx // scoped to one worker; jobs inherit its values
+	concurrency int
+	open        *counter     // counts the batches until the cluster has ended them
+	jobTime     atomic.Int64 // moving average, in nanoseconds; 0 until a job has finished
+
+	// These fields are guarded by session.mu.
+	request  *acquireRequest // the ordinary receive that reported the backlog
+	backlog  int             // the cluster's latest estimate, minus what has been requested since
+	queue    []*batch        // batches with jobs that have not started, oldest first
+	waiting  int             // number of those jobs
+	jobBytes int             // average size in the latest batch
+	limit    int             // on waiting; doubles whenever a consumer has to wait, so that little is requeued
+}
+
+// observe records the duration of a job. It caps the duration, so that a rare slow job is soon forgotten.
+func (p *prefetcher) observe(d time.Duration) {
+	mean, weight := p.jobTime.Load(), int64(8)
+	if mean == 0 {
+		weight = 1
+	}
+	p.jobTime.Store(max(1, mean+(int64(min(d, 2*prefetchWork))-mean)/weight))
+}
+
+// noteBacklog starts to prefetch if the ordinary receive r has reported a long enough backlog.
+func (p *prefetcher) noteBacklog(r *acquireRequest, backlog int) {
+	if backlog < minBacklog || r.ahead == nil {
+		return
+	}
+	p.session.mu.Lock()
+	defer p.session.mu.Unlock()
+	if len(p.queue) == 0 {
+		p.request, p.backlog, p.limit = r, backlog, max(p.limit, firstPrefetch, p.concurrency)
+		p.refill()
+	}
+}
+
+// refill requests a batch once half of the prefetched jobs have started. The caller must hold session.mu.
+func (p *prefetcher) refill() {
+	s, mean := p.session, p.jobTime.Load()
+	if p.backlog <= 0 || mean == 0 {
+		return
+	}
+	window := min(int(int64(prefetchWork)/mean)*p.concurrency, p.limit, core.MaxBatch, core.MaxPrefetchBytes/(p.jobBytes+1))
+	if window == 0 || p.waiting > window/2 || s.isDraining || s.unusable != nil || p.ctx.Err() != nil {
+		return
+	}
+	r := *p.request
+	r.wait, r.open = proto.CloneOf(r.wait), p.open
+	b := &batch{hold: newHold(s, &r, origin{ctx: p.ctx}), ahead: p, arrived: make(chan struct{}), size: min(window-p.waiting, p.backlog)}
+	r.wait.Try, r.wait.Arms[0].Prefetch, b.hold.batch = true, int32(b.size), b
+	b.hold.call.finished = func(clientsession.Event) { p.arrive(b, nil) } // in case nothing was granted
+	p.queue, p.waiting, p.backlog = append(p.queue, b), p.waiting+b.size, p.backlog-b.size
+	s.enqueue(clientsession.ClassWait, r.op(false, &origin{}), &b.hold.call)
+	s.wakeSender()
+}
+
+// arrive handles the cluster's response to a prefetch. The caller must hold session.mu.
+func (p *prefetcher) arrive(b *batch, out *coordv1.Outcome) {
+	n := len(out.GetBatch())
+	if !slices.Contains(p.queue, b) {
+		return
+	}
+	if n == 0 { // an ordinary receive reports the reason
+		b.requeueRest()
+		p.drop(b)
+		p.backlog = 0
+		return
+	}
+	p.waiting += n - b.size
+	b.outcome, b.size, b.open, b.members = out, n, n, make([]*hold, 0, n)
+	p.backlog, p.jobBytes = int(out.GetBacklog()), out.SizeVT()/n
+	b.overdue = time.AfterFunc(maxPrefetchWait, p.stop)
+	close(b.arrived)
+}
+
+// drop removes a batch from the queue. The caller must hold session.mu.
+func (p *prefetcher) drop(b *batch) {
+	p.queue = slices.DeleteFunc(p.queue, func(other *batch) bool { return other == b })
+	p.waiting -= b.size - len(b.members)
+	if b.outcome == nil {
+		close(b.arrived)
+	} else {
+		b.overdue.Stop()
+	}
+}
+
+// isActive reports whether next will probably return a job.
+func (p *prefetcher) isActive() bool {
+	p.session.mu.Lock()
+	defer p.session.mu.Unlock()
+	p.refill()
+	return len(p.queue) > 0
+}
+
+// next starts the oldest prefetched job, and waits for it if it is still in flight. It returns a nil hold if there is
+// none, or if the worker or the client is shutting down.
+func (p *prefetcher) next() (h *hold, data []byte, attempt int) {
+	s := p.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for p.refill(); len(p.queue) > 0; {
+		switch b := p.queue[0]; {
+		case s.isDraining || p.ctx.Err() != nil, b.outcome != nil && !b.hold.lease.validAt(s.clock.now()):
+			p.requeue()
+			s.applyEvents()
+		case b.outcome == nil:
+			if !b.awaited {
+				b.awaited, p.limit = true, min(2*p.limit, core.MaxBatch)
+			}
+			s.mu.Unlock()
+			select {
+			case <-b.arrived:
+			case <-p.ctx.Done():
+			case <-s.draining:
+			}
+			s.mu.Lock()
+		default:
+			h, data, attempt = b.startMember()
+			if p.waiting--; len(b.members) == b.size {
+				p.drop(b)
+			}
+			return h, data, attempt
+		}
+	}
+	return nil, nil, 0
+}
+
+// requeue returns all prefetched jobs to their positions in the channel, without counting an attempt. Prefetching
+// resumes when an ordinary receive reports a backlog. The caller must hold session.mu, and then call applyEvents.
+func (p *prefetcher) requeue() {
+	for p.backlog, p.limit = 0, 0; len(p.queue) > 0; {
+		b := p.queue[0]
+		p.drop(b)
+		b.requeueRest()
+	}
+}
+
+// requeuePrefetched must be called before a job returns to its channel. The job might keep its position, so the jobs
+// behind it must not start first. The caller must hold session.mu.
+func (h *hold) requeuePrefetched() {
+	if p := h.request.ahead; p != nil && h.lease != nil {
+		p.requeue()
+	}
+}
+
+// stop is like requeue, but locks session.mu itself.
+func (p *prefetcher) stop() {
+	p.session.mu.Lock()
+	defer p.session.mu.Unlock()
+	p.requeue()
+	p.session.applyEvents()
+}
+
+// withdraw is like stop, but waits for the cluster to confirm.
+func (p *prefetcher) withdraw() {
+	p.stop()
+	ctx, cancel := context.WithTimeout(context.Background(), withdrawTimeout)
+	defer cancel()
+	p.session.awaitWithdrawal(ctx, p.open)
+}
+
+// prefetchingRequest returns the ordinary receive of a worker that uses p.
+func (ch *untypedChan) prefetchingRequest(cfg handleConfig, p *prefetcher) *acquireRequest {
+	r := ch.deliveryRequest(cfg)
+	if !cfg.noPrefetch && r.lockDelay() == 0 {
+		r.ahead = p
+	}
+	return r
+}
+
+// nextPrefetched is like RecvAck, but takes the job from p. It returns nil, nil if p has none.
+func (ch *Chan[T]) nextPrefetched(p *prefetcher) (*Delivery[T], error) {
+	h, data, attempt := p.next()
+	if h == nil {
+		return nil, nil
+	}
+	a := &arm{request: h.request}
+	span := startWaitSpan(p.ctx, []*arm{a})
+	d, err := newDelivery[T](ch.codec, h, data, attempt)
+	return d, span.end(a, nil, err)
+}
