@@ -3,6 +3,8 @@
 from coordd._core.waiting import Flag
 from support import until
 
+RECEIVE, ACK, NACK = "channels:receive", "channels:acknowledge", "channels:nack"
+
 
 class Pause:
     """Stops one request before it is sent, or after it has taken effect."""
@@ -30,7 +32,7 @@ class Tap:
     """Wraps `Nodes.send`."""
 
     def __init__(self, send):
-        self.requests, self._pauses, self._send = [], [], send
+        self.requests, self.pauses, self._send = [], [], send
 
     def bodies(self, path, *fields):
         """Return the bodies of the requests so far that have this path and these fields."""
@@ -38,14 +40,14 @@ class Tap:
 
     def pause(self, path, *fields, after=False):
         """Pause the next request that has this path and these fields."""
-        self._pauses.append(pause := Pause(path, after, fields))
+        self.pauses.append(pause := Pause(path, after, fields))
         return pause
 
     async def send(self, nodes, request):
         self.requests.append(request)
-        for pause in list(self._pauses):
+        for pause in list(self.pauses):
             if pause.path == request.path and request.body.keys() >= {*pause.fields}:
-                self._pauses.remove(pause)
+                self.pauses.remove(pause)
                 break
         else:
             return await self._send(nodes, request)

@@ -159,7 +159,7 @@ async def test_a_cancellation_by_the_program_waits_for_the_work_and_is_not_hidde
 @in_event_loop
 async def test_a_wait_that_fails_after_its_block_has_ended_is_not_watched(aclient, name, monkeypatch):
     async def fail(calls, _name, _lock, held, _deadline):
-        calls.abandon(held)
+        held.abandon()
         await left.wait()
         raise coordd.Unavailable
 

@@ -146,7 +146,7 @@ def test_the_end_of_a_lost_hold_ends_the_watch(connect, name, end):
 
 def test_a_block_that_continues_after_a_failed_wait_is_watched(client, name, monkeypatch, _coordd_overruns):
     async def fail(calls, _name, _lock, held, _deadline):
-        calls.abandon(held)
+        held.abandon()
         raise coordd.Unavailable
 
     monkeypatch.setattr("coordd._core.operations.await_signal", fail)

@@ -25,10 +25,11 @@ class Backoff:
 
     def succeeded(self) -> None:
         """End the backoff."""
-        self._restart(0)
         self._trust = _FULL_TRUST
-        recovered, self.recovered = self.recovered, Flag()
-        recovered.set()
+        if self.interval:
+            self._restart(0)
+            recovered, self.recovered = self.recovered, Flag()
+            recovered.set()
 
     def failed(self, attempt: int, lacks_sessions: bool) -> None:
         """Record a failure. If fresh jobs restarted the interval, steady arrivals would starve the retries."""

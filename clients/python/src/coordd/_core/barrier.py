@@ -76,7 +76,7 @@ class Rounds:
             return Arrival(await self.abort(calls), BROKEN)
         present = await self._present(calls)
         if present.broken:
-            calls.abandon(permit)
+            permit.abandon()
             return Arrival(present, BROKEN)
         once, result = self._once(present), None
         with contextlib.suppress(HoldLost, Stopped):  # a party that does not count any more breaks the barrier
@@ -103,7 +103,7 @@ class Rounds:
             return result == PASSED
         finally:
             if arrival.permit:
-                calls.abandon(arrival.permit)
+                arrival.permit.abandon()
 
     async def abort(self, calls: Calls) -> Round:
         """Break the barrier, and return the broken round."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from ..errors import ClientClosed, OutcomeUnknown, Refused
+from . import native
 from .grant import Grant
 from .messages import Json
 from .nodes import Request
@@ -94,11 +95,11 @@ class Merger(Turns):
             if not self._serving:
                 keeper.spawn(self._serve(), closed)
             while not queued.is_set and not closed.is_set and (left := deadline.left()) > 0:
-                await Wait.passively(left, queued, closed)
+                await Wait(until=native.monotonic() + left, flags=(queued, closed), passive=True)
             if not queued.is_set:
                 keeper.spawn(self._go_ahead(queued), closed, queued.left)
             while not queued.is_set and not closed.is_set:
-                await Wait.passively(math.inf, queued, closed)
+                await Wait(flags=(queued, closed), passive=True)
             is_taken = queued.taken  # first, because the client's thread clears it after setting the flag
             if not queued.is_set:
                 raise queued.unknown(LOST_BY_CLOSE) if is_taken and changes else ClientClosed(CLOSED)

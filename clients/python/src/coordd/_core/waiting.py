@@ -69,11 +69,11 @@ class Flag:
         """Undo `listen`."""
         self._listeners.pop(listener, None)
 
-    async def wait(self, seconds: float = math.inf) -> bool:
+    async def wait(self, seconds: float = math.inf, passive: bool = False) -> bool:
         """Wait at most that long, and report whether the flag is set."""
         until = native.monotonic() + seconds
         while not self.is_set and native.monotonic() < until:
-            await Wait(until=until, flags=(self,))
+            await Wait(until=until, flags=(self,), passive=passive)
         return self.is_set
 
     def block(self, seconds: float = math.inf, *stops: Flag) -> None:
@@ -89,24 +89,20 @@ class Flag:
 class Wait:
     """Suspends a coroutine until the socket is ready, the monotonic time has come or a flag is set, or less long."""
 
-    is_passive = False  # a task keeps such a wait in its event loop, instead of handing it to the client's thread
-
     def __init__(
         self, socket: native.Socket | None = None, event: int = native.READ, until: float = math.inf,
-        flags: tuple[Flag, ...] = (),
+        flags: tuple[Flag, ...] = (), passive: bool = False,
     ) -> None:
-        """Describe the wait."""
+        """Describe the wait.
+
+        A task keeps a `passive` wait in its event loop, instead of handing its call to the client's thread. That suits
+        a call that need not continue while the loop is blocked.
+        """
         self.socket = socket
         self.event = event
         self.until = until
         self.flags = flags
-
-    @staticmethod
-    def passively(seconds: float, *flags: Flag) -> Wait:
-        """Return a passive wait. It suits a coroutine that need not continue while its event loop is blocked."""
-        wait = Wait(None, native.READ, native.monotonic() + seconds, flags)
-        wait.is_passive = True
-        return wait
+        self.is_passive = passive
 
     def __await__(self) -> Generator[Wait]:
         """Hand the wait to whoever runs the coroutine."""
@@ -242,9 +238,10 @@ class Job[T]:
 class Turns:
     """Lets a number of coroutines proceed at a time, in the order of their arrival."""
 
-    def __init__(self, places: int) -> None:
-        """Begin with all places free."""
+    def __init__(self, places: int, *, passive: bool = False) -> None:
+        """Begin with all places free. For `passive`, see `Wait`."""
         self._places = places
+        self._passive = passive
         self._tickets: list[Flag] = []
         self._waiting: set[Flag] = set()  # the tickets that may need a wake-up
 
@@ -256,7 +253,7 @@ class Turns:
             if len(self._tickets) > self._places:
                 self._waiting.add(ticket)  # before the look at the line, so that whoever leaves it later sees that
                 if ticket not in islice(self._tickets, self._places):
-                    await ticket.wait(deadline.left() if deadline else math.inf)
+                    await ticket.wait(deadline.left() if deadline else math.inf, self._passive)
                 self._waiting.discard(ticket)
             return await work()
         finally:
