@@ -1,19 +1,22 @@
 // Runs the calls of a client: their waits (rule K8), their order (rule K9) and their ends (rule K10).
 
+import type { Call, Grant } from "./call.js";
 import { Cancellation, onAbort, type Signal, withSignals } from "./cancellation.js";
 import * as check from "./check.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
-import { ClientClosedError, isRefusal, messageOf, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
+import { ClientClosedError, isRefusal, outcomeUnknown, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
 import { publish } from "./events.js";
-import { ExtraReaders, inTime, LocalQueue, Turn } from "./local-queue.js";
+import { Extras, makeRoom } from "./extras.js";
+import { inTime, LocalQueue, Turn } from "./local-queue.js";
+import { Group, type Member } from "./merging.js";
 import { Pool } from "./pool.js";
-import { type Description, duration, type Granted, type NamedHold, type ObjectPage } from "./protocol.js";
+import { type Description, duration, type Granted, type ObjectPage } from "./protocol.js";
 import { type Scope, Scopes } from "./scopes.js";
 import { type Session, SessionLost } from "./session.js";
 import type { Settings } from "./settings.js";
-import { type Subject, Trace } from "./tracing.js";
+import { Trace } from "./tracing.js";
 import { Transport } from "./transport.js";
-import { ignore, keepAlive, within } from "./waiting.js";
+import { ignore, keepAlive, nextTurn, within } from "./waiting.js";
 
 const LONGEST_WAIT = 366 * check.DAY;
 const TIMEOUT_GRACE = 5000;
@@ -25,81 +28,35 @@ const MANY_WAITING = 100;
 /** The refusals that are the result of a call, even if an earlier attempt was in doubt (rule K10). */
 export const RESULTS = ["BUSY", "TIMED_OUT", "CLOSED", "MISMATCH", "NOT_FOUND"];
 
-export interface Call {
-  /** Names the call in errors, such as `lock "a"`. */
-  what: string;
-  path: string;
-  body: object;
-  /** For a call that may wait: identifies its queue in the cluster, unless it is exempt from rule K9. */
-  queue?: unknown[] | "exempt";
-  /** Infinity for none. With 0 the call only tries. */
-  timeout?: number;
-  signal?: Signal | undefined;
-  /** Keeps a call that only tries in order with the other calls of its queue, instead of letting it go ahead. */
-  ordered?: boolean;
-  /** The call may wait in the cluster together with adjacent readers in its queue. */
-  reader?: boolean;
-  /** Called before the call is sent in a session. */
-  onSession?: (session: Session, requestId: string) => void;
-  /** Called when the cluster accepts the call, or the call ahead of it in its local queue (rule K24). */
-  onAccepted?: () => void;
-  /** Set if the call has spans (rule K12). */
-  subject?: Subject;
-  /** Set instead of `subject` if the call is part of a longer span. */
-  traceparent?: string | undefined;
-  /** The place in the program. Set if the call takes part in the search for deadlocks (rule K16). */
-  site?: string | undefined;
-  /** The call revokes the holders, so it cannot be part of a deadlock. */
-  steals?: boolean;
-  /** If the call is given up, a grant that crosses is given back as unused before the call ends. */
-  giveBack?: boolean;
-  /** The lock delay of the hold, in ms. */
-  lockDelay?: number | undefined;
-  /**
-   * The call stands for the callers of a flight. It names no lineage and ignores a shutdown, which concern each caller.
-   * It and its hold outlast the outage limit, because another session would not get the result.
-   */
-  shared?: boolean;
-}
-
-/** What a hold is made from. */
-export interface Grant {
-  what: string;
-  pool: Pool;
-  session: Session;
-  requestId: string;
-  scopes: Scopes;
-  named: NamedHold | undefined;
-  trace: Trace | undefined;
-  /** Aborts when a shutdown begins. */
-  draining: Signal;
-}
-
 /** A call in progress. */
-interface Run<T> {
-  call: Call;
+interface Run<T> extends Member {
   /** The end of the program's timeout, on the monotonic clock. */
   end: number;
-  /** Aborts when the program or the client gives up. */
-  signal: Signal;
   /** Makes the hold. A change has no such function. */
   hold: ((answer: never, grant: Grant) => T) | undefined;
   /** The holds that the call names as its lineage, as long as they last. */
   outer: Scope[];
-  trace: Trace | undefined;
   /** Set while the session of a call that was given up is being closed. */
   cleanup?: Promise<void>;
   queue?: LocalQueue;
 }
 
+/** A hold that a group has acquired for whichever member comes first. */
+interface Spare {
+  answer: Granted;
+  grant: Grant;
+}
+
 export class Calls {
   readonly transport: Transport;
   readonly scopes: Scopes;
+  /** The calls that use sessions only to be faster: merged permits and batches of jobs. */
+  readonly extraSessions = new Extras();
   readonly #draining = new Cancellation();
   readonly #closed = new Cancellation();
   readonly #pool: Pool;
   readonly #queues = new Map<string, LocalQueue>();
-  readonly #extraReaders = new ExtraReaders();
+  readonly #extraReaders = new Extras();
   readonly #preferredWait: number;
   #waiting = 0;
 
@@ -215,7 +172,10 @@ export class Calls {
     const letExit = keepAlive();
     try {
       const inTurn = Array.isArray(call.queue) && (timeout > 0 ? outer.length === 0 : call.ordered);
-      return await (inTurn ? this.#runInTurn(run) : this.#runInSessions(run));
+      if (!inTurn) return await this.#runInSessions(run);
+      const key = JSON.stringify([call.path, call.queue]);
+      run.queue = this.#queues.getOrInsertComputed(key, () => new LocalQueue(1));
+      return await (call.merge ? this.#runInLine(run, run.queue, key) : this.#runInTurn(run, run.queue, key));
     } catch (error) {
       trace?.end(error);
       if (run.queue?.accepted) call.onAccepted?.();
@@ -230,14 +190,14 @@ export class Calls {
   }
 
   /** Waits in the client until the earlier calls for the same queue have ended, or the timeout has passed (rule K9). */
-  async #runInTurn<T>(run: Run<T>): Promise<T> {
-    const key = JSON.stringify([run.call.path, run.call.queue]);
-    const gate = (run.queue = this.#queues.getOrInsertComputed(key, () => new LocalQueue(1)));
+  async #runInTurn<T>(run: Run<T>, gate: LocalQueue, key: string): Promise<T> {
     const { call, signal } = run;
     const end = call.timeout === 0 ? Infinity : run.end;
-    if (!gate.tryEnter() && !(await inTime((limit) => gate.waiters.wait(limit), end, signal))) return this.#runInSessions(run);
+    const waits = !gate.tryEnter();
+    if (waits && !(await inTime((limit) => gate.waiters.wait(limit), end, signal))) return this.#runMerged(run, gate, false);
     const turn = new Turn(gate);
     try {
+      if (call.merge) return await this.#runMerged(run, gate, waits);
       if (call.reader) return await turn.read((limit) => this.#runInSessions(run, limit, turn), end, signal, this.#extraReaders);
       return await turn.alone(() => this.#runInSessions(run), end, signal);
     } catch (error) {
@@ -255,11 +215,74 @@ export class Calls {
     }
   }
 
+  /** Runs a call that others can take along (rule K33). */
+  async #runInLine<T>(run: Run<T>, gate: LocalQueue, key: string): Promise<T> {
+    gate.line.members.add(run);
+    try {
+      return await this.#runInTurn(run, gate, key);
+    } catch (error) {
+      if (!run.seat) throw error;
+      return this.#served(run, run.seat.group.leave(run.seat.index, run.call.what, error));
+    } finally {
+      gate.line.members.delete(run);
+    }
+  }
+
+  /** Takes the call's result from its group, which it starts if it `leads`. If it is not served, it is sent alone. */
+  async #runMerged<T>(run: Run<T>, { line }: LocalQueue, leads: boolean): Promise<T> {
+    const { call, hold, signal } = run;
+    if (run.seat?.group.passedOver(run.seat.index)) run.seat = undefined;
+    // During an outage, a caller that gives up can be sure that its call had no effect only if it was sent alone.
+    if (leads && call.merge && !run.seat && !this.transport.current.fault && line.mayMerge()) {
+      await nextTurn(); // the callers that were just served might call again
+      signal.throwIfAborted();
+      const members = line.nextGroup(call.merge);
+      const drop = hold && (({ grant }: Spare) => void this.#pool.discard(grant.session));
+      if (members) Group.start(line, members, (abandoned) => this.#sendGroup(run, members, abandoned), drop);
+    }
+    const result = run.seat && (await run.seat.group.result(run.seat.index, signal));
+    if (result && hold) signal.throwIfAborted();
+    run.seat = undefined;
+    line.members.delete(run);
+    if (!result) return this.#runInSessions(run);
+    const session = hold && (result as Spare).grant.session;
+    if (!session?.loss()) return this.#served(run, result);
+    void this.#pool.discard(session);
+    return this.#runInSessions(run);
+  }
+
+  /** Tries the members' calls without waiting, and returns a result for each of the first ones that it has served. */
+  async #sendGroup(first: Run<unknown>, members: Member[], signal: Signal): Promise<object[]> {
+    const attempt = <T>(call: Call, traceparent: string | undefined, signal: Signal, hold?: Run<T>["hold"]): Promise<T> =>
+      this.#runInSessions({ call: { ...call, traceparent }, end: 0, signal, hold, outer: [], trace: undefined });
+    const combined = first.call.merge?.combine?.(members.map(({ call }) => call.body as never));
+    if (combined) {
+      const { sent = members.length } = await attempt<{ sent?: number }>(combined, first.trace?.traceparent, signal);
+      return members.slice(0, sent).map(() => ({}));
+    }
+    const recalled = this.extraSessions.admit();
+    if (!recalled) return [];
+    const spare = (answer: Granted, grant: Grant): Spare => ({ answer, grant });
+    const tries = await withSignals([signal, recalled], (signal) => Promise.allSettled(members.map(({ call, trace }) => attempt(call, trace?.traceparent, signal, spare))));
+    const spares = tries.flatMap((each) => (each.status === "fulfilled" ? [each.value] : []));
+    if (spares.length === 0) throw (tries[0] as PromiseRejectedResult).reason;
+    return spares;
+  }
+
+  #served<T>(run: Run<T>, result: object): T {
+    if (!run.hold) {
+      run.trace?.end();
+      return result as T;
+    }
+    const { answer, grant } = result as Spare;
+    return run.hold(answer as never, this.#grant(run, grant.session, grant.requestId, answer));
+  }
+
   /** Sends the call, again in a new session if that is safe, until it has an end (rule K10). */
   async #runInSessions<T>(run: Run<T>, signal = run.signal, readerTurn?: Turn): Promise<T> {
     const { call, hold } = run;
     for (;;) {
-      const session = await this.#pool.take(signal).catch((error: unknown) => this.#extraReaders.makeRoom(error, signal));
+      const session = await this.#pool.take(signal).catch((error: unknown) => makeRoom([this.#extraReaders, this.extraSessions], error, signal));
       if (!session) continue;
       const requestId = session.nextRequestId();
       session.persistent = call.shared ?? false;
@@ -291,7 +314,7 @@ export class Calls {
         else run.cleanup = this.#pool.discard(session);
         if (unknown) throw outcomeUnknown(call.what, error);
         const again = revoked || error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));
-        if (!again) await this.#extraReaders.makeRoom(error, signal);
+        if (!again) await makeRoom([this.#extraReaders], error, signal);
       } finally {
         forget();
       }
@@ -341,11 +364,6 @@ export class Timeout extends DOMException {
   constructor(message: string) {
     super(message, "TimeoutError");
   }
-}
-
-export function outcomeUnknown(what: string, cause: unknown): OutcomeUnknownError {
-  const advice = "it may have taken effect, so retry only if the operation is idempotent";
-  return new OutcomeUnknownError(`${what}: ${advice} (${messageOf(cause)})`, { cause });
 }
 
 /** Returns the result of a call, or null if the call only tried and would have had to wait. */

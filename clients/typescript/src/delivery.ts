@@ -1,4 +1,4 @@
-import type { Grant } from "./calls.js";
+import type { Grant } from "./call.js";
 import * as check from "./check.js";
 import { isError, isRefusal, limitErrorOf, messageOf, type RefusedError } from "./errors.js";
 import { Hold } from "./hold.js";

@@ -1,4 +1,5 @@
-import { type Call, type Calls, type Grant, orNull } from "./calls.js";
+import type { Call, Grant } from "./call.js";
+import { type Calls, orNull } from "./calls.js";
 import * as check from "./check.js";
 import { Hold } from "./hold.js";
 import { type Identity, identityOf } from "./identity.js";

@@ -138,6 +138,12 @@ export class ClientClosedError extends CoorddError {
   override name = "ClientClosedError";
 }
 
+/** @internal */
+export function outcomeUnknown(what: string, cause: unknown): OutcomeUnknownError {
+  const advice = "it may have taken effect, so retry only if the operation is idempotent";
+  return new OutcomeUnknownError(`${what}: ${advice} (${messageOf(cause)})`, { cause });
+}
+
 /** @internal Reports whether an error is a refusal with one of the reasons. */
 export function isRefusal(error: unknown, ...reasons: string[]): error is RefusedError {
   return error instanceof RefusedError && reasons.includes(error.reason);

@@ -1,9 +1,10 @@
 // What locks, permits, leaderships and deliveries have in common: their loss (rules K7 and K30) and their release (rules K5 and K10).
 
-import { type Grant, outcomeUnknown, RESULTS } from "./calls.js";
+import type { Grant } from "./call.js";
+import { RESULTS } from "./calls.js";
 import { onAbort } from "./cancellation.js";
 import { type Loss, LOSSES } from "./deadline.js";
-import { HoldLostError, isRefusal, type OutcomeUnknownError } from "./errors.js";
+import { HoldLostError, isRefusal, outcomeUnknown, type OutcomeUnknownError } from "./errors.js";
 import { publish } from "./events.js";
 import type { Scope } from "./scopes.js";
 import { SessionLost } from "./session.js";

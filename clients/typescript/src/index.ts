@@ -1,10 +1,11 @@
-// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K32 the comments cite.
+// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K33 the comments cite.
 //
 //   locks, semaphore, election, queue, limiter, once, map   the API; each turns its arguments into a call
 //   flight, shared-call, shards                             the API that is composed of onces and elections (K20 to K23)
 //   sender, progress                                        bulk sends (K27)
 //   loops, policy, worker, pacer, watch                     loops that outlast outages (K13 to K15, K24)
-//   calls, local-queue, hold, scopes                        waits, order and ends of calls; loss, release and nesting (K8 to K10, K16)
+//   call, calls, local-queue, hold, scopes                  waits, order and ends of calls; loss, release and nesting (K8 to K10, K16)
+//   merging, extras                                         queued calls that share requests, and give way at a quota (K33)
 //   pool, session, deadline, clock                          sessions and their deadlines (K4, K5, K7)
 //   renewer, renewal-thread, standby                        renewals from a worker thread (K6, K29)
 //   transport, answers, node, http, settings                nodes, repeated requests, TLS and tokens (K1 to K3, K18)

@@ -1,3 +1,4 @@
+import type { Call } from "./call.js";
 import { type Calls, orNull } from "./calls.js";
 import * as check from "./check.js";
 import { OutcomeUnknownError } from "./errors.js";
@@ -36,8 +37,12 @@ export class Limiter {
     const { name } = this;
     const body = { name, bucket: this.#bucket, count: check.integer("tokens", options.tokens ?? 1, 1) };
     const what = `take tokens from ${JSON.stringify(name)}`;
+    const path = "limiters:take";
+    const combine = (bodies: (typeof body)[]): Call => ({ what, path, body: { ...body, count: bodies.reduce((sum, { count }) => sum + count, 0), try: true } });
+    const { rate, burst } = this.#bucket;
+    const merge = { settings: `${rate} ${burst}`, weight: body.count, maxWeight: burst, combine };
     try {
-      await this.#calls.change({ what, path: "limiters:take", body, queue: [name], ...waitOf(options) });
+      await this.#calls.change({ what, path, body, queue: [name], merge, ...waitOf(options) });
     } catch (error) {
       if (error instanceof OutcomeUnknownError) options.signal?.throwIfAborted();
       throw error;

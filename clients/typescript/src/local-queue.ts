@@ -1,41 +1,16 @@
 // The local queue of calls that wait for the same thing (rule K9).
 
-import { Cancellation, type Signal, withSignals } from "./cancellation.js";
+import { type Signal, withSignals } from "./cancellation.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
-import { isRefusal } from "./errors.js";
-import { abortable, backoff, Gate, ignore, sleep, within } from "./waiting.js";
+import type { Extras } from "./extras.js";
+import { Line } from "./merging.js";
+import { abortable, Gate, ignore, within } from "./waiting.js";
 
 /** Each reader needs a session and a connection while it waits in the cluster. */
 const MAX_READERS = 32;
 
-/** After a LIMIT error: the time in which the extra readers' sessions should close, and the time until new ones are admitted. */
-const RETRY_WINDOW = 3000;
-const SUSPENSION = 60_000;
-
 /** How long a granted reader waits for earlier ones. They could be behind a writer that is waiting for this reader. */
 const ORDER_WAIT = 100;
-
-/** The readers of one client that have joined another one in the cluster. They give way if a quota runs out. */
-export class ExtraReaders {
-  #recalled: Cancellation | undefined;
-  #recalledAt = -Infinity;
-
-  /** Returns the signal that recalls an extra reader, or undefined if the reader must wait locally. */
-  admit(): Signal | undefined {
-    return monotonic() - this.#recalledAt < SUSPENSION ? undefined : (this.#recalled ??= new Cancellation());
-  }
-
-  /** Recalls the readers and backs off if they might have caused the error. Otherwise, it throws the error. */
-  async makeRoom(error: unknown, signal: Signal): Promise<void> {
-    if (!isRefusal(error, "LIMIT")) throw error;
-    if (this.#recalled) this.#recalledAt = monotonic();
-    this.#recalled?.abort(error);
-    this.#recalled = undefined;
-    const elapsed = monotonic() - this.#recalledAt;
-    if (elapsed >= RETRY_WINDOW || error.metadata.resource === "holds") throw error; // a recall frees no holds
-    await sleep(Math.min(backoff(0) + elapsed, backoff(Infinity)), signal);
-  }
-}
 
 /** Sends one call to the cluster at a time, except that consecutive readers of a lock wait there together. */
 export class LocalQueue extends Gate {
@@ -43,6 +18,11 @@ export class LocalQueue extends Gate {
   accepted = false;
   /** The readers that have passed on their turn. Each promise resolves when its call ends. */
   readonly readers = new Set<Promise<void>>();
+  #line: Line | undefined;
+
+  get line(): Line {
+    return (this.#line ??= new Line());
+  }
 }
 
 /** The turn of a call that has entered its queue's gate. */
@@ -62,7 +42,7 @@ export class Turn {
   }
 
   /** Does a reader's work without waiting for the earlier readers, unless it is recalled. */
-  async read<T>(work: (signal: Signal) => Promise<T>, end: number, signal: Signal, extras: ExtraReaders): Promise<T> {
+  async read<T>(work: (signal: Signal) => Promise<T>, end: number, signal: Signal, extras: Extras): Promise<T> {
     const recalled = this.#ahead && extras.admit();
     try {
       if (recalled) return await withSignals([signal, recalled], work);

@@ -1,6 +1,7 @@
 // The Web Locks API. Section numbers are those of the standard; docs/typescript.md lists the differences.
 
-import { type Call, type Calls, type Grant, orNull } from "./calls.js";
+import type { Call, Grant } from "./call.js";
+import { type Calls, orNull } from "./calls.js";
 import { onAbort } from "./cancellation.js";
 import * as check from "./check.js";
 import { HoldLostError, RevokedLock } from "./errors.js";

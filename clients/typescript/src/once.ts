@@ -1,6 +1,7 @@
 // A function that succeeds once in the whole cluster, and its value (rule K17).
 
-import type { Call, Calls, Grant } from "./calls.js";
+import type { Call, Grant } from "./call.js";
+import type { Calls } from "./calls.js";
 import * as check from "./check.js";
 import { CoorddError, isRefusal, messageOf } from "./errors.js";
 import { Hold } from "./hold.js";

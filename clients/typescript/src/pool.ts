@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { onAbort, type Signal } from "./cancellation.js";
-import { clearTimeout, elapsedSince, setImmediate, setTimeout } from "./clock.js";
+import { clearTimeout, elapsedSince, setTimeout } from "./clock.js";
 import { Deadline, type Loss } from "./deadline.js";
 import { CoorddError, RefusedError, UnavailableError } from "./errors.js";
 import { Throttle } from "./events.js";
@@ -12,7 +12,7 @@ import { Renewer } from "./renewer.js";
 import { Session } from "./session.js";
 import type { Settings } from "./settings.js";
 import type { Transport } from "./transport.js";
-import { briefly, keepAlive, Waiters } from "./waiting.js";
+import { briefly, keepAlive, nextTurn, Waiters } from "./waiting.js";
 
 const MAX_IDLE = 16;
 const MAX_OPENING = 8;
@@ -112,7 +112,7 @@ export class Pool {
     if (failure !== undefined && this.#requeueReports.allow()) {
       const effect = "a job may be delayed until the lease expires, and lose an attempt";
       process.emitWarning(`could not requeue a job or withdraw a receive, so ${effect}: ${failure}`, "CoorddWarning");
-      await new Promise((resolve) => setImmediate(resolve)); // Node prints it later, and the program might exit next
+      await nextTurn(); // Node prints it later, and the program might exit next
     }
     this.#requeues.delete(session);
     letExit();

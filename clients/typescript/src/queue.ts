@@ -1,6 +1,7 @@
 // A queue is a channel of the cluster with the codec json, whose elements are always acknowledged.
 
-import { type Call, type Calls, type Grant, orNull } from "./calls.js";
+import type { Call, Grant } from "./call.js";
+import { type Calls, orNull } from "./calls.js";
 import * as check from "./check.js";
 import { Delivery, type Received } from "./delivery.js";
 import { isRefusal, QueueClosedError } from "./errors.js";
@@ -9,7 +10,7 @@ import { Loop } from "./loops.js";
 import { ACQUIRE, type AcquireOptions, durationOf, graceOf, signalOf, splitArguments, WAIT, type Waiting, waitOf, type WaitOptions } from "./options.js";
 import { withProgress } from "./progress.js";
 import { duration } from "./protocol.js";
-import { Sender } from "./sender.js";
+import { MAX_BATCH_SIZE, Sender } from "./sender.js";
 import { Trace } from "./tracing.js";
 import { ignore, sleep } from "./waiting.js";
 import { type ReceiveFields, Worker } from "./worker.js";
@@ -76,10 +77,10 @@ export class Queue<T = unknown> {
    */
   async put(value: T, given?: PutOptions, ...extra: []): Promise<void> {
     const options = check.options(given, PUT_OPTIONS, extra);
-    const { name } = this;
     const delay = durationOf("delay", options.delay ?? 0, 0, LONGEST_DELAY);
-    const call = this.#call("put into", "send", { element: encode("the element", value), delay });
-    await this.#calls.change({ ...call, queue: [name], subject: { kind: "chan", name, mode: "send" }, ...waitOf(options) }).catch(rethrow);
+    const call = this.#sendCall(encode("the element", value), delay);
+    call.subject = { kind: "chan", name: this.name, mode: "send" };
+    await this.#calls.change(Object.assign(call, waitOf(options))).catch(rethrow);
   }
 
   /**
@@ -117,8 +118,16 @@ export class Queue<T = unknown> {
     if (elements.length > 1) {
       return (await this.#calls.change<{ sent: number }>({ ...this.#call("put into", "sendall", { elements, delay }), ...wait })).sent;
     }
-    await this.#calls.change({ ...this.#call("put into", "send", { element: elements[0], delay }), queue: [this.name], ...wait });
+    await this.#calls.change({ ...this.#sendCall(elements[0] as string, delay), ...wait });
     return 1;
+  }
+
+  #sendCall(element: string, delay: string | undefined): Call {
+    const call = this.#call("put into", "send", { element, delay });
+    const combine = (bodies: { element: string }[]): Call => this.#call("put into", "sendall", { elements: bodies.map((body) => body.element), delay });
+    call.queue = [this.name];
+    call.merge = { settings: `${this.capacity} ${delay ?? ""}`, weight: element.length, maxWeight: MAX_BATCH_SIZE, combine };
+    return call;
   }
 
   /** Waits for an element. Rejects with a QueueClosedError once the queue is closed and empty. */

@@ -1,4 +1,5 @@
-import { type Call, type Calls, type Grant, orNull } from "./calls.js";
+import type { Call, Grant } from "./call.js";
+import { type Calls, orNull } from "./calls.js";
 import * as check from "./check.js";
 import { Hold } from "./hold.js";
 import { ACQUIRE, type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
@@ -70,6 +71,7 @@ export class Semaphore {
       path: "semaphores:acquire",
       body: { name, limit, count, group, idle_timeout: this.#idleTimeout },
       queue: [name, group],
+      merge: { settings: `${limit} ${count ?? 1} ${this.#idleTimeout ?? ""}`, weight: count ?? 1, maxWeight: limit },
       subject: { kind: "semaphore", name, mode: "shared" },
       site,
       ...waitOf(options),

@@ -10,7 +10,7 @@ import { Waiters } from "./waiting.js";
 const MAX_BATCH = 1024;
 
 /** In characters of base64. */
-const MAX_BATCH_SIZE = 240 << 10;
+export const MAX_BATCH_SIZE = 240 << 10;
 
 /** How long the iterator may block the event loop before its elements are flushed, in ms. */
 const TIME_SLICE = 10;

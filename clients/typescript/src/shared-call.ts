@@ -2,7 +2,8 @@
 
 import type { AsyncResource } from "node:async_hooks";
 import { parseObject } from "./answers.js";
-import { type Call, type Calls, Timeout } from "./calls.js";
+import type { Call } from "./call.js";
+import { type Calls, Timeout } from "./calls.js";
 import { Cancellation, onAbort } from "./cancellation.js";
 import { ClusterReplaced, DeadlockError, FlightError, isRefusal, messageOf, RefusedError, UnavailableError } from "./errors.js";
 import { Throttle } from "./events.js";

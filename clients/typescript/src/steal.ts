@@ -1,7 +1,8 @@
 // The option `steal`. The request waits ahead of all others, and the holds of the lock are revoked without `now`.
 // So each holder is told, and keeps the lock until it has stopped or its lease has ended: there are never two.
 
-import type { Call, Calls } from "./calls.js";
+import type { Call } from "./call.js";
+import type { Calls } from "./calls.js";
 import { type Signal, withSignals } from "./cancellation.js";
 import { isRefusal } from "./errors.js";
 import { sleep } from "./waiting.js";

@@ -58,6 +58,11 @@ export function sleep(ms: number, signal?: Signal): Promise<void> {
   return abortable(elapsed, signal).finally(() => clearTimeout(timer));
 }
 
+/** Lets the event loop run. */
+export function nextTurn(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
+}
+
 /** Waits for `work`. If the signal aborts first, rejects with the signal's reason but does not cancel the work. */
 export function abortable<T>(work: Promise<T>, signal: Signal | undefined): Promise<T> {
   return new Promise((resolve, reject) => void work.then(resolve, reject).finally(onAbort(signal, reject)));

@@ -1,6 +1,7 @@
 // One call of Queue.work (rules K14 and K32).
 
-import { type Call, type Calls, Timeout } from "./calls.js";
+import type { Call } from "./call.js";
+import { type Calls, Timeout } from "./calls.js";
 import { Cancellation, onAbort, type Signal, withSignals } from "./cancellation.js";
 import { clearTimeout, setTimeout } from "./clock.js";
 import type { Delivery } from "./delivery.js";

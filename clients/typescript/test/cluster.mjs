@@ -8,6 +8,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, request } from "node:http";
 import { createInterface } from "node:readline";
+import { json } from "node:stream/consumers";
 import { after } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { Client } from "coordd";
@@ -49,7 +50,7 @@ export async function startNode() {
   }
   const describe = async (kind, name) => (await api(`objects:describe?kind=${kind}&name=${name}`)).description ?? { holders: [], waiters: [] };
 
-  return {
+  const tools = {
     endpoint,
     api,
     describe,
@@ -84,6 +85,24 @@ export async function startNode() {
       t.after(() => client.close());
       return client;
     },
+    /**
+     * Returns a client, and the list to which its POST requests are added as `{ path, body, forward }`. The hook can return a
+     * reply, `[status, body]`, in place of the node's, which `forward` fetches.
+     */
+    async record(t, hook, options) {
+      const requests = [];
+      const endpoints = await tools.startProxy(t, {
+        async "*"(answer, relay, incoming) {
+          if (incoming.method !== "POST") return relay();
+          const [path, body] = [incoming.url.slice("/v1/".length), await json(incoming).catch(() => ({}))];
+          const forward = () => api(path, body).then((reply) => [reply.error ? 400 : 200, reply], () => [503, {}]);
+          requests.push({ path, body, forward });
+          const [status, reply] = (await hook?.(requests.at(-1))) ?? (await forward());
+          answer.writeHead(status).end(JSON.stringify(reply));
+        },
+      });
+      return { client: tools.connect(t, { endpoints, ...options }), requests };
+    },
     /** Runs a module in a process of its own, with the node in its environment. */
     run(t, source, flags = []) {
       const child = spawn(process.execPath, [...flags, "--input-type=module", "--eval", source], {
@@ -96,6 +115,16 @@ export async function startNode() {
       return { child, line: async () => (await lines.next()).value, exit: once(child, "exit").then(([code]) => code) };
     },
   };
+  return tools;
+}
+
+/** Returns a final error as a reply for `record`. */
+export function refusal(reason) {
+  return [400, { error: { code: 9, status: "", reason } }];
+}
+
+export function upTo(length) {
+  return [...Array(length).keys()];
 }
 
 /** Returns tables that all clients share. */
