@@ -1,10 +1,9 @@
 // What the API passes to calls.ts, and what it gets back for a hold.
 
 import type { Signal } from "./cancellation.js";
-import type { Pool } from "./pool.js";
 import type { NamedHold } from "./protocol.js";
 import type { Scopes } from "./scopes.js";
-import type { Session } from "./session.js";
+import type { Session, SessionRequest } from "./session.js";
 import type { Subject, Trace } from "./tracing.js";
 
 /** Describes how a call merges with others (rule K33). */
@@ -57,11 +56,18 @@ export interface Call {
   shared?: boolean;
 }
 
+/** What a hold needs from its session. A prefetched job has a slot in its batch instead. */
+export interface HoldSession
+  extends Pick<Session, "keep" | "unused" | "lockDelay" | "deadline" | "signal" | "loss" | "explain" | "lose" | "pauseRenewals" | "resumeRenewals" | "nextRequestId"> {
+  send(request: SessionRequest): Promise<unknown>;
+}
+
 /** What a hold is made from. */
-export interface Grant {
+export interface Grant<S extends HoldSession = HoldSession> {
   what: string;
-  pool: Pool;
-  session: Session;
+  /** Takes the session back; see Pool. */
+  pool: { put(session: S): void; discard(session: S): Promise<void> };
+  session: S;
   requestId: string;
   scopes: Scopes;
   named: NamedHold | undefined;

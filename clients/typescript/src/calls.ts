@@ -33,7 +33,7 @@ interface Run<T> extends Member {
   /** The end of the program's timeout, on the monotonic clock. */
   end: number;
   /** Makes the hold. A change has no such function. */
-  hold: ((answer: never, grant: Grant) => T) | undefined;
+  hold: ((answer: never, grant: Grant<Session>) => T) | undefined;
   /** The holds that the call names as its lineage, as long as they last. */
   outer: Scope[];
   /** Set while the session of a call that was given up is being closed. */
@@ -44,31 +44,31 @@ interface Run<T> extends Member {
 /** A hold that a group has acquired for whichever member comes first. */
 interface Spare {
   answer: Granted;
-  grant: Grant;
+  grant: Grant<Session>;
 }
 
 export class Calls {
   readonly transport: Transport;
   readonly scopes: Scopes;
+  readonly pool: Pool;
   /** The calls that use sessions only to be faster: merged permits and batches of jobs. */
   readonly extraSessions = new Extras();
   readonly #draining = new Cancellation();
   readonly #closed = new Cancellation();
-  readonly #pool: Pool;
   readonly #queues = new Map<string, LocalQueue>();
   readonly #extraReaders = new Extras();
   readonly #preferredWait: number;
   #waiting = 0;
 
   constructor(settings: Settings) {
-    this.transport = new Transport(settings, publish, () => this.#pool.loseAll("replaced"));
+    this.transport = new Transport(settings, publish, () => this.pool.loseAll("replaced"));
     this.scopes = new Scopes(settings.detectDeadlocks);
-    this.#pool = new Pool(settings, this.transport, this.#closed);
+    this.pool = new Pool(settings, this.transport, this.#closed);
     this.#preferredWait = Math.min(Math.max(settings.ttl / 3, 1000), 10_000);
   }
 
   get clientId(): string {
-    return this.#pool.clientId;
+    return this.pool.clientId;
   }
 
   /** Aborts when a shutdown begins. */
@@ -82,12 +82,7 @@ export class Calls {
   }
 
   who(): ReturnType<Pool["who"]> {
-    return this.#pool.who();
-  }
-
-  /** See Pool.requeued. */
-  requeued(): Promise<void> {
-    return this.#pool.requeued();
+    return this.pool.who();
   }
 
   throwIfClosed(): void {
@@ -95,7 +90,7 @@ export class Calls {
   }
 
   /** Runs a call for a hold. If it would have to wait beyond its timeout, it throws a TimeoutError. */
-  acquire<H>(call: Call, hold: (answer: never, grant: Grant) => H): Promise<H> {
+  acquire<H>(call: Call, hold: (answer: never, grant: Grant<Session>) => H): Promise<H> {
     return this.#run(call, hold);
   }
 
@@ -143,7 +138,7 @@ export class Calls {
 
   async close(timedOut = false): Promise<void> {
     this.#closed.abort(new ClientClosedError("the client is closed; create a new one"));
-    await this.#pool.close(timedOut);
+    await this.pool.close(timedOut);
     this.transport.close();
   }
 
@@ -237,7 +232,7 @@ export class Calls {
       await nextTurn(); // the callers that were just served might call again
       signal.throwIfAborted();
       const members = line.nextGroup(call.merge);
-      const drop = hold && (({ grant }: Spare) => void this.#pool.discard(grant.session));
+      const drop = hold && (({ grant }: Spare) => void this.pool.discard(grant.session));
       if (members) Group.start(line, members, (abandoned) => this.#sendGroup(run, members, abandoned), drop);
     }
     const result = run.seat && (await run.seat.group.result(run.seat.index, signal));
@@ -247,7 +242,7 @@ export class Calls {
     if (!result) return this.#runInSessions(run);
     const session = hold && (result as Spare).grant.session;
     if (!session?.loss()) return this.#served(run, result);
-    void this.#pool.discard(session);
+    void this.pool.discard(session);
     return this.#runInSessions(run);
   }
 
@@ -262,7 +257,7 @@ export class Calls {
     }
     const recalled = this.extraSessions.admit();
     if (!recalled) return [];
-    const spare = (answer: Granted, grant: Grant): Spare => ({ answer, grant });
+    const spare = (answer: Granted, grant: Grant<Session>): Spare => ({ answer, grant });
     const tries = await withSignals([signal, recalled], (signal) => Promise.allSettled(members.map(({ call, trace }) => attempt(call, trace?.traceparent, signal, spare))));
     const spares = tries.flatMap((each) => (each.status === "fulfilled" ? [each.value] : []));
     if (spares.length === 0) throw (tries[0] as PromiseRejectedResult).reason;
@@ -282,7 +277,7 @@ export class Calls {
   async #runInSessions<T>(run: Run<T>, signal = run.signal, readerTurn?: Turn): Promise<T> {
     const { call, hold } = run;
     for (;;) {
-      const session = await this.#pool.take(signal).catch((error: unknown) => makeRoom([this.#extraReaders, this.extraSessions], error, signal));
+      const session = await this.pool.take(signal).catch((error: unknown) => makeRoom([this.#extraReaders, this.extraSessions], error, signal));
       if (!session) continue;
       const requestId = session.nextRequestId();
       session.persistent = call.shared ?? false;
@@ -296,7 +291,7 @@ export class Calls {
         const sent: Promise<T & Granted> = this.#send(run, session, requestId, signal);
         const answer = await (readerTurn?.passDuring(sent, this.#waiting <= MANY_WAITING) ?? sent);
         if (!hold) {
-          this.#pool.put(session);
+          this.pool.put(session);
           run.trace?.end();
           return answer;
         }
@@ -310,8 +305,8 @@ export class Calls {
         // Only after a refusal is it certain that the session holds nothing. The reason of a signal can look like one.
         const refused = error instanceof RefusedError && error.reason !== "NOT_YOURS" && !revoked && !signal.aborted;
         const mayBeGranted = session.doubtful && isRefusal(error, "UNAUTHENTICATED", "FORBIDDEN");
-        if (refused && !mayBeGranted) this.#pool.put(session);
-        else run.cleanup = this.#pool.discard(session);
+        if (refused && !mayBeGranted) this.pool.put(session);
+        else run.cleanup = this.pool.discard(session);
         if (unknown) throw outcomeUnknown(call.what, error);
         const again = revoked || error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));
         if (!again) await makeRoom([this.#extraReaders], error, signal);
@@ -321,14 +316,14 @@ export class Calls {
     }
   }
 
-  #grant({ call, trace }: Run<unknown>, session: Session, requestId: string, answer: Granted): Grant {
+  #grant({ call, trace }: Run<unknown>, session: Session, requestId: string, answer: Granted): Grant<Session> {
     const { what, site, lockDelay = 0 } = call;
     const { seq = "0" } = answer;
     const named = site === undefined || seq === "0" ? undefined : { session_id: session.id, seq, site };
     session.unused = undefined;
     session.lockDelay = lockDelay;
     trace?.granted(answer);
-    return { what, pool: this.#pool, session, requestId, scopes: this.scopes, named, trace, draining: this.draining };
+    return { what, pool: this.pool, session, requestId, scopes: this.scopes, named, trace, draining: this.draining };
   }
 
   /** Sends the call in one session, with what is left of its timeout (rule K8). */

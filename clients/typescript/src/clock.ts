@@ -40,12 +40,13 @@ export function now(): Instant {
 }
 
 /** The fake timers of Vitest and Sinon may be installed before this module loads. Their clock keeps the originals. */
-function original<Name extends keyof typeof timers>(name: Name): (typeof timers)[Name] {
-  const { clock } = timers[name] as { clock?: Record<string, (typeof timers)[Name]> };
-  return clock?.[`_${name}`] ?? timers[name];
+function original<Owner, Name extends keyof Owner & string>(owner: Owner, name: Name): Owner[Name] {
+  const { clock } = owner[name] as { clock?: Record<string, Owner[Name]> };
+  return clock?.[`_${name}`] ?? owner[name];
 }
 
-export const setTimeout = original("setTimeout");
-export const clearTimeout = original("clearTimeout");
-export const setInterval = original("setInterval");
-export const setImmediate = original("setImmediate");
+export const setTimeout = original(timers, "setTimeout");
+export const clearTimeout = original(timers, "clearTimeout");
+export const setInterval = original(timers, "setInterval");
+export const setImmediate = original(timers, "setImmediate");
+export const nextTick = original(process, "nextTick");

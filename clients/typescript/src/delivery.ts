@@ -2,6 +2,7 @@ import type { Grant } from "./call.js";
 import * as check from "./check.js";
 import { isError, isRefusal, limitErrorOf, messageOf, type RefusedError } from "./errors.js";
 import { Hold } from "./hold.js";
+import { decode } from "./json.js";
 import { ignore } from "./waiting.js";
 
 const MAX_REASON_BYTES = 1024;
@@ -9,8 +10,14 @@ const MAX_REASON_BYTES = 1024;
 /** @internal */
 export interface Received {
   element: string;
-  token: string;
-  attempt: string;
+  token: string | bigint;
+  attempt: string | number;
+  backlog?: number;
+}
+
+/** @internal Decodes a received element, or throws an Undecodable. */
+export function valueOf(what: string, element: string): unknown {
+  return decode(what, element, "the element was returned to the queue, and a retry policy can dead-letter it");
 }
 
 /** A queue element reserved for this receiver. Releasing it without calling `ack` returns it to the queue. */
@@ -25,6 +32,8 @@ export class Delivery<T> extends Hold {
   succeeded = false;
   /** @internal The LIMIT error that caused the failure. */
   limit: RefusedError | undefined;
+  /** @internal Called before the element returns to its queue. The request waits for the result. */
+  beforeReturn: (() => Promise<void> | undefined) | undefined;
 
   /** @internal */
   constructor(
@@ -61,6 +70,7 @@ export class Delivery<T> extends Hold {
 
   /** @internal Like `nack`, but accepts anything that can be thrown. It sets `failed` and `limit` before it waits. */
   async fail(error: unknown, permanent = false): Promise<void> {
+    if (!permanent) this.prerequisite = this.beforeReturn?.();
     this.failed = true;
     this.limit = permanent ? undefined : limitErrorOf(error);
     const text = messageOf(error);
@@ -80,6 +90,12 @@ export class Delivery<T> extends Hold {
     check.noMore(extra);
     if (!this.released) this.markUnused();
     return this.release();
+  }
+
+  /** @internal */
+  override release(): Promise<void> {
+    if (!this.released) this.prerequisite = this.beforeReturn?.();
+    return super.release();
   }
 
   /** @internal */

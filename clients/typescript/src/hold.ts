@@ -10,6 +10,8 @@ import type { Scope } from "./scopes.js";
 import { SessionLost } from "./session.js";
 import { afterSilence, briefly, ignore, keepAlive } from "./waiting.js";
 
+const DONE = Promise.resolve();
+
 /** One acquisition of an object. It keeps the process alive until its signal aborts. */
 export abstract class Hold {
   readonly #grant: Grant;
@@ -32,7 +34,9 @@ export abstract class Hold {
   /** Rejects the result of `run`. */
   #rejectRun: (error: unknown) => void = ignore;
   /** The end of the latest change. A session serves one call at a time (rule K4). */
-  #lastChange: Promise<unknown> = Promise.resolve();
+  #lastChange: Promise<unknown> = DONE;
+  /** @internal Work that must end before the next request of the hold is sent. */
+  protected prerequisite: Promise<void> | undefined;
 
   /** @internal `field` is the field in which the request at `path` names the hold that it releases. */
   constructor(grant: Grant, path: string, field: string) {
@@ -158,6 +162,7 @@ export abstract class Hold {
     const { session, requestId, what } = this.#grant;
     const send = async (): Promise<void> => {
       this.throwIfLost();
+      if (this.prerequisite) await this.prerequisite;
       const doubt = { seen: false };
       const request = { ...body, [field]: requestId, request_id: session.nextRequestId() };
       try {
@@ -189,6 +194,17 @@ export abstract class Hold {
       throw error;
     }
     await this.#end(false);
+  }
+
+  /** @internal Ends the hold for the program. The caller ends it in the cluster, and keeps a shutdown waiting for that. */
+  detach(): void {
+    void this.#markReleased(DONE);
+    this.#closeScope();
+  }
+
+  /** @internal */
+  get detached(): boolean {
+    return this.#released === DONE;
   }
 
   /** @internal Called if a shutdown or a close interrupts the work under the hold. */
@@ -238,15 +254,17 @@ export abstract class Hold {
 
   /** Ends the hold for the program at once, and then in the cluster. */
   #end(needsRelease: boolean): Promise<void> {
-    if (!this.#released) {
-      this.#released = briefly(this.#finish(needsRelease));
-      this.#scope.named = undefined;
-      for (const cleanup of this.#cleanups) cleanup();
-      this.#letExit();
-      this.#grant.trace?.end(this.#loss);
-      if (this.#controller) this.#updateController();
-    }
-    return this.#released;
+    return this.#released ?? this.#markReleased(briefly(this.#finish(needsRelease)));
+  }
+
+  #markReleased(released: Promise<void>): Promise<void> {
+    this.#released = released;
+    this.#scope.named = undefined;
+    for (const cleanup of this.#cleanups) cleanup();
+    this.#letExit();
+    this.#grant.trace?.end(this.#loss);
+    if (this.#controller) this.#updateController();
+    return released;
   }
 
   async #finish(needsRelease: boolean): Promise<void> {
@@ -254,6 +272,7 @@ export abstract class Hold {
     if (needsRelease) session.pauseRenewals();
     try {
       await this.#lastChange;
+      if (this.prerequisite) await this.prerequisite;
       const requeue = needsRelease && session.unused !== undefined; // closing the session does that, even through a failover
       if (requeue || this.#loss || session.loss()) throw new SessionLost();
       if (needsRelease) {

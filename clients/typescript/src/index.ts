@@ -1,9 +1,10 @@
-// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K33 the comments cite.
+// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K34 the comments cite.
 //
 //   locks, semaphore, election, queue, limiter, once, map   the API; each turns its arguments into a call
 //   flight, shared-call, shards                             the API that is composed of onces and elections (K20 to K23)
 //   sender, progress                                        bulk sends (K27)
 //   loops, policy, worker, pacer, watch                     loops that outlast outages (K13 to K15, K24)
+//   prefetcher, batch, batch-memory, batch-thread           jobs that a worker receives in batches (K34)
 //   call, calls, local-queue, hold, scopes                  waits, order and ends of calls; loss, release and nesting (K8 to K10, K16)
 //   merging, extras                                         queued calls that share requests, and give way at a quota (K33)
 //   pool, session, deadline, clock                          sessions and their deadlines (K4, K5, K7)

@@ -28,7 +28,7 @@ export class Pool {
   readonly #idle = new Map<Session, NodeJS.Timeout>();
   readonly #waiters = new Waiters<Session>();
   readonly #closing = new Set<Promise<void>>();
-  readonly #requeues = new Map<Session, Promise<void>>();
+  readonly #requeues = new Map<Promise<unknown>, Promise<void>>();
   readonly #requeueReports = new Throttle();
   #renewer: Renewer | undefined;
   #renewerTimer: NodeJS.Timeout | undefined;
@@ -75,13 +75,18 @@ export class Pool {
   async discard(session: Session): Promise<void> {
     this.#removeIdle(session);
     const closing = briefly(session.close(this.settings.ttl));
-    if (session.requeued && !this.#requeues.has(session)) this.#requeues.set(session, this.#watchRequeue(session));
+    if (session.requeued) void this.watchRequeue(session.requeued);
     this.#closing.add(closing);
     await closing;
     this.#closing.delete(closing);
   }
 
-  /** Waits until discarded sessions have returned their jobs and withdrawn their receives, or have given up (rule K5). */
+  /** Makes `requeued` and the process wait for a requeue, which resolves to the cause of its failure or to undefined. */
+  watchRequeue(requeue: Promise<string | undefined>): Promise<void> {
+    return this.#requeues.getOrInsertComputed(requeue, () => this.#awaitRequeue(requeue));
+  }
+
+  /** Waits until sessions have returned their jobs and withdrawn their receives, or have given up (rule K5). */
   async requeued(): Promise<void> {
     await Promise.all(this.#requeues.values());
   }
@@ -105,16 +110,15 @@ export class Pool {
     for (const session of this.#live.values()) session.lose(loss);
   }
 
-  /** Keeps the process alive during a requeue, and reports its failure. */
-  async #watchRequeue(session: Session): Promise<void> {
+  async #awaitRequeue(requeue: Promise<string | undefined>): Promise<void> {
     const letExit = keepAlive();
-    const failure = await session.requeued;
+    const failure = await requeue;
     if (failure !== undefined && this.#requeueReports.allow()) {
       const effect = "a job may be delayed until the lease expires, and lose an attempt";
       process.emitWarning(`could not requeue a job or withdraw a receive, so ${effect}: ${failure}`, "CoorddWarning");
       await nextTurn(); // Node prints it later, and the program might exit next
     }
-    this.#requeues.delete(session);
+    this.#requeues.delete(requeue);
     letExit();
   }
 

@@ -35,6 +35,14 @@ export interface Granted {
   waited_for?: string;
 }
 
+/** The response to a receive with `prefetch`. Element i has the token `token + i`. */
+export interface Prefetched {
+  batch?: string[];
+  attempts?: number[];
+  token?: string;
+  backlog?: number;
+}
+
 export interface Status {
   cluster_id?: string;
   engine_cluster_id?: string;
@@ -98,4 +106,9 @@ export interface ObjectPage {
 /** Encodes milliseconds as a duration. */
 export function duration(ms: number): string {
   return `${Math.ceil(ms) / 1000}s`;
+}
+
+/** Returns for how many ms a requeue is retried: one TTL, but long enough to survive an election (rule K5). */
+export function requeuePatience(ttl: number): number {
+  return Math.min(Math.max(ttl, 10_000), 30_000);
 }

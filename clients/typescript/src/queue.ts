@@ -3,9 +3,9 @@
 import type { Call, Grant } from "./call.js";
 import { type Calls, orNull } from "./calls.js";
 import * as check from "./check.js";
-import { Delivery, type Received } from "./delivery.js";
+import { Delivery, type Received, valueOf } from "./delivery.js";
 import { isRefusal, QueueClosedError } from "./errors.js";
-import { decode, encode } from "./json.js";
+import { encode } from "./json.js";
 import { Loop } from "./loops.js";
 import { ACQUIRE, type AcquireOptions, durationOf, graceOf, signalOf, splitArguments, WAIT, type Waiting, waitOf, type WaitOptions } from "./options.js";
 import { withProgress } from "./progress.js";
@@ -55,6 +55,8 @@ export interface WorkOptions {
   grace?: number | undefined;
   /** The longest interval between retries while jobs keep failing, in ms. Use 0 to disable the backoff. Default: 10 s. */
   maxWorkerBackoff?: number | undefined;
+  /** Whether to receive short jobs in batches while the queue has a backlog, which is much faster. Default: true. */
+  prefetch?: boolean | undefined;
 }
 
 /** A work queue with at-least-once delivery. Each element can be up to 64 KiB of JSON. */
@@ -155,7 +157,7 @@ export class Queue<T = unknown> {
   work(callback: (job: Delivery<T>) => unknown): Promise<void>;
   work(options: WorkOptions, callback: (job: Delivery<T>) => unknown): Promise<void>;
   async work(...rest: [(job: Delivery<T>) => unknown] | [WorkOptions, (job: Delivery<T>) => unknown]): Promise<void> {
-    const [options, callback] = splitArguments(rest, ["concurrency", "signal", "grace", "maxWorkerBackoff"]);
+    const [options, callback] = splitArguments(rest, ["concurrency", "signal", "grace", "maxWorkerBackoff", "prefetch"]);
     const { concurrency = 1, signal, grace, maxWorkerBackoff = 10_000 } = options;
     const worker = new Worker<T>(this.#calls, {
       what: `queue ${JSON.stringify(this.name)}`,
@@ -163,7 +165,9 @@ export class Queue<T = unknown> {
       grace: graceOf(grace),
       maxBackoff: check.number("maxWorkerBackoff (ms)", maxWorkerBackoff, 0, check.DAY),
       capacity: this.capacity,
+      prefetch: check.flag("prefetch", options.prefetch ?? true),
       receive: (call, fields, onReceived) => this.#receive(call, fields, onReceived),
+      request: (fields) => this.#receiveCall(fields),
       callback,
     });
     await worker.run(check.signal(signal));
@@ -253,20 +257,19 @@ export class Queue<T = unknown> {
     await this.#calls.change(this.#call("set the retry policy of", "setretrypolicy", { policy })).catch(rethrow);
   }
 
-  #receive(wait: Partial<Call>, fields: ReceiveFields = {}, onReceived: (attempt: number) => void = ignore): Promise<Delivery<T>> {
-    const { name } = this;
-    const call: Call = {
-      ...this.#call("delivery from", "receive", { acknowledge: true, ...fields }),
-      queue: [name, fields.priority, fields.fresh_only],
-      subject: { kind: "chan", name, mode: "receive" },
-      ...wait,
-    };
-    const advice = "the element was returned to the queue, and a retry policy can dead-letter it";
+  #receive(wait: Partial<Call>, fields: ReceiveFields = {}, onReceived: (received: Received) => void = ignore): Promise<Delivery<T>> {
+    const call = { ...this.#receiveCall(fields), ...wait };
     const deliver = (received: Received, grant: Grant): Delivery<T> => {
-      onReceived(Number(received.attempt));
-      return new Delivery(grant, received, decode(call.what, received.element, advice) as T);
+      onReceived(received);
+      return new Delivery(grant, received, valueOf(call.what, received.element) as T);
     };
     return this.#calls.acquire(call, deliver).catch(rethrow);
+  }
+
+  #receiveCall(fields: ReceiveFields): Call {
+    const { name } = this;
+    const call = this.#call("delivery from", "receive", { acknowledge: true, ...fields });
+    return { ...call, queue: [name, fields.priority, fields.fresh_only], subject: { kind: "chan", name, mode: "receive" } };
   }
 
   #call(action: string, verb: string, fields: object): Call {

@@ -1,6 +1,8 @@
-// The program of the worker thread that renews the sessions of one client (rule K6). renewer.ts starts it.
+// The program of the worker thread that renews the sessions of one client (rule K6), and sends the requests of its
+// batches (rule K34). renewer.ts starts it.
 
 import { parentPort, workerData } from "node:worker_threads";
+import { type BatchOrder, type BatchReply, HeldBatches } from "./batch-thread.js";
 import { catchUp, clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { Deadline } from "./deadline.js";
 import type { Events } from "./events.js";
@@ -11,13 +13,16 @@ import { Standby } from "./standby.js";
 import { type Route, type Target, Transport } from "./transport.js";
 
 /** A message to the thread. */
-export type Order = { type: "start"; lease: Lease; memory: SharedArrayBuffer; route: Route; sentAt: number } | { type: "stop"; id: string };
+export type Order =
+  | { type: "start"; lease: Lease; memory: SharedArrayBuffer; route: Route; sentAt: number }
+  | { type: "stop"; id: string }
+  | { type: "batch"; id: string; ticket: number; order: BatchOrder };
 
 /**
- * A message from the thread: the ids of lost sessions, why renewals are failing, or an event, whose listeners run in the
- * program's thread. The first one has no ids, and says that the thread runs.
+ * A message from the thread: the ids of lost sessions, why renewals are failing, the reply to an order for a batch, or an event,
+ * whose listeners run in the program's thread. The first one has no ids, and says that the thread runs.
  */
-export type Report = { lost: string[] } | { faults: string } | { event: keyof Events; message: Events[keyof Events] };
+export type Report = { lost: string[] } | { faults: string } | { ticket: number; reply: BatchReply } | { event: keyof Events; message: Events[keyof Events] };
 
 const PATH = "sessions:renew";
 
@@ -31,6 +36,7 @@ const settings = workerData as Settings;
 const patience = Math.min(settings.ttl / 10, 1000);
 const transport = new Transport(settings, (event, message) => report({ event, message }));
 const standby = new Standby(transport, settings);
+const batches = new HeldBatches(settings, (event, message) => report({ event, message }));
 const sessions = new Map<string, { lease: Lease; deadline: Deadline }>();
 
 /** The last error of each node since the last successful renewal. */
@@ -107,8 +113,13 @@ async function renew(): Promise<void> {
 }
 
 parentPort?.on("message", (order: Order) => {
+  if (order.type === "batch") {
+    void batches.obey(order.id, order.order).then((reply) => report({ ticket: order.ticket, reply }));
+    return;
+  }
   if (order.type === "stop") {
     sessions.delete(order.id);
+    batches.drop(order.id);
     return;
   }
   catchUp(order.sentAt);

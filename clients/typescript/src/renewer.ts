@@ -1,6 +1,7 @@
 // Owns the worker thread of renewal-thread.ts.
 
 import { Worker } from "node:worker_threads";
+import type { BatchOrder, BatchReply } from "./batch-thread.js";
 import { CoorddError, messageOf } from "./errors.js";
 import { publish } from "./events.js";
 import { source } from "./renewal-source.js";
@@ -13,6 +14,8 @@ export class Renewer {
   /** Why the latest renewals have failed, or "". */
   faults = "";
   readonly #worker: Worker;
+  readonly #asked = new Map<number, (reply: BatchReply) => void>();
+  #tickets = 0;
 
   constructor(settings: Settings, events: { lost(ids: string[]): void; ended(): void }) {
     // The flags of the program, also those in NODE_OPTIONS, could load code into the thread or keep it from starting.
@@ -25,6 +28,7 @@ export class Renewer {
         resolve();
         if ("lost" in report) events.lost(report.lost);
         else if ("faults" in report) this.faults = report.faults;
+        else if ("reply" in report) this.#asked.get(report.ticket)?.(report.reply);
         else publish(report.event, report.message);
       });
       this.#worker.on("error", (error) => {
@@ -41,6 +45,13 @@ export class Renewer {
 
   send(order: Order): void {
     this.#worker.postMessage(order);
+  }
+
+  /** Gives an order for the batch of a session. The promise stays pending if the thread ends. */
+  ask(id: string, order: BatchOrder): Promise<BatchReply> {
+    const ticket = ++this.#tickets;
+    this.send({ type: "batch", id, ticket, order });
+    return new Promise<BatchReply>((resolve) => this.#asked.set(ticket, resolve)).finally(() => this.#asked.delete(ticket));
   }
 
   async close(): Promise<void> {

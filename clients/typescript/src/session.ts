@@ -1,19 +1,16 @@
 // One session, which serves one call or one hold at a time (rule K4).
 
+import type { BatchOrder, BatchReply, Loan } from "./batch-thread.js";
 import { Cancellation, type Signal } from "./cancellation.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { type Deadline, type Loss, LOSSES } from "./deadline.js";
 import { isRefusal, messageOf, RefusedError, WrongCluster } from "./errors.js";
-import type { Lease } from "./protocol.js";
+import { type Lease, requeuePatience } from "./protocol.js";
 import type { Renewer } from "./renewer.js";
 import { ClusterChanged, type Request, type Transport } from "./transport.js";
-import { afterSilence, ignore, sleep } from "./waiting.js";
+import { abortable, afterSilence, ignore, keepAlive, sleep } from "./waiting.js";
 
 const CLOSE_RETRY_INTERVAL = 1000;
-
-/** A requeue is retried for one TTL, within these limits. Even a short lease survives an election. */
-const MIN_REQUEUE_WAIT = 10_000;
-const MAX_REQUEUE_WAIT = 30_000;
 
 /** Thrown by a request whose session is lost. It reaches the program only as the cause of another error. */
 export class SessionLost extends Error {}
@@ -134,6 +131,23 @@ export class Session {
     }
   }
 
+  /** Lets the renewal thread send the session's requests, until `takeBack` (rule K34). */
+  lend(): Loan {
+    return { lease: this.lease, deadline: this.deadline.memory, requests: this.#requests, route: this.transport.route };
+  }
+
+  /** Gives the thread an order for the session's batch. It returns undefined if the session is lost first. */
+  async ask(order: BatchOrder): Promise<BatchReply | undefined> {
+    if (this.loss()) return undefined;
+    return abortable(this.renewer.ask(this.id, order), this.signal).catch(() => undefined).finally(keepAlive());
+  }
+
+  /** Continues after the thread's last request, which has left the session without a hold. */
+  takeBack(requests: number): void {
+    this.#requests = requests;
+    this.unused = undefined;
+  }
+
   /** Stops renewing, and tries for one TTL to close the session. If that fails, the lease ends (rule K5). */
   close(ttl: number): Promise<void> {
     this.lose("closed");
@@ -145,7 +159,7 @@ export class Session {
     const end = monotonic() + ttl;
     if (this.unused !== undefined) {
       const fields = { delivery: this.unused, unused: true };
-      if (this.receives) await (this.requeued = this.#requeue(fields, Math.min(Math.max(ttl, MIN_REQUEUE_WAIT), MAX_REQUEUE_WAIT)));
+      if (this.receives) await (this.requeued = this.#requeue(fields, requeuePatience(ttl)));
       else await this.#sendLast("channels:giveback", fields, ttl).catch(ignore);
     }
     await this.#sendLast("sessions:close", {}, end - monotonic()).catch(ignore);

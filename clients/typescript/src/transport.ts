@@ -118,6 +118,7 @@ export class Transport {
   set route({ current, cluster, addresses }: Route) {
     this.current = this.nodes[current] as Node;
     this.cluster = cluster ?? this.cluster;
+    this.#discovered = true;
     this.nodes.forEach((node, i) => {
       if (addresses[i]?.length) node.addresses = addresses[i];
     });

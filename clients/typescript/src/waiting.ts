@@ -2,7 +2,7 @@
 // do so with keepAlive, and releases with `briefly`.
 
 import { onAbort, type Signal } from "./cancellation.js";
-import { clearTimeout, monotonic, setImmediate, setInterval, setTimeout } from "./clock.js";
+import { clearTimeout, monotonic, nextTick, setImmediate, setInterval, setTimeout } from "./clock.js";
 
 /** How long a program waits for a release or a close, which then continues in the background (rule K10). */
 const BRIEF_WAIT = 2000;
@@ -56,6 +56,11 @@ export function sleep(ms: number, signal?: Signal): Promise<void> {
   let timer: NodeJS.Timeout;
   const elapsed = new Promise<void>((resolve) => (timer = setTimeout(resolve, ms).unref()));
   return abortable(elapsed, signal).finally(() => clearTimeout(timer));
+}
+
+/** Lets all promise callbacks run, including those that they add. */
+export function afterMicrotasks(): Promise<void> {
+  return new Promise((resolve) => nextTick(resolve));
 }
 
 /** Lets the event loop run. */

@@ -1,22 +1,27 @@
-// One call of Queue.work (rules K14 and K32).
+// One call of Queue.work (rules K14, K32 and K34).
 
+import { Batch, type Slot } from "./batch.js";
 import type { Call } from "./call.js";
 import { type Calls, Timeout } from "./calls.js";
 import { Cancellation, onAbort, type Signal, withSignals } from "./cancellation.js";
-import { clearTimeout, setTimeout } from "./clock.js";
-import type { Delivery } from "./delivery.js";
+import { clearTimeout, monotonic, setTimeout } from "./clock.js";
+import type { Delivery, Received } from "./delivery.js";
 import { ClientClosedError, CoorddError, isRefusal, QueueClosedError, type RefusedError } from "./errors.js";
 import { Throttle } from "./events.js";
 import { Undecodable } from "./json.js";
 import { Loop, reportFailure, runWithGrace } from "./loops.js";
 import { FIRST_INTERVAL, Pacer } from "./pacer.js";
-import { ignore, Waiters } from "./waiting.js";
+import { Prefetcher } from "./prefetcher.js";
+import { abortable, afterMicrotasks, ignore, nextTurn, Waiters } from "./waiting.js";
 
 /** With this priority, a failing worker gets an element only if no other receiver waits. */
 const LOWEST_PRIORITY = -(2 ** 31);
 
 /** Shorter intervals are not reported, unless they have reached the maximum. */
 const NOTABLE_INTERVAL = 1000;
+
+/** How long prefetched jobs may run back to back before the event loop gets a turn, in ms. */
+const TIME_SLICE = 1;
 
 /** The fields of a receive request that a worker chooses. */
 export interface ReceiveFields {
@@ -31,8 +36,11 @@ export interface Work<T> {
   grace: number;
   maxBackoff: number;
   capacity: number;
+  prefetch: boolean;
   /** Calls `onReceived` even if the element cannot be decoded. */
-  receive: (call: Partial<Call>, fields: ReceiveFields, onReceived: (attempt: number) => void) => Promise<Delivery<T>>;
+  receive: (call: Partial<Call>, fields: ReceiveFields, onReceived: (received: Received) => void) => Promise<Delivery<T>>;
+  /** Returns the call that `receive` makes. */
+  request: (fields: ReceiveFields) => Call;
   callback: (job: Delivery<T>) => unknown;
 }
 
@@ -44,11 +52,15 @@ interface Admitted<T> {
 export class Worker<T> {
   readonly #pacer: Pacer;
   readonly #backoffReports = new Throttle();
-  readonly #jobs = new Set<Promise<void>>();
+  readonly #prefetcher: Prefetcher;
+  readonly #recall = (): Promise<void> | undefined => this.#prefetcher.recall();
   /** Wakes the loop that takes elements. */
   readonly #wakeup = new Waiters<undefined>();
   /** Begins the grace period. A shutdown does not, because it has a grace period of its own. */
   readonly #stop = new Cancellation();
+  #running = 0;
+  /** The capacity in the latest receive. */
+  #capacity = 0;
   #reportedCapacity: number | undefined;
 
   constructor(
@@ -56,6 +68,7 @@ export class Worker<T> {
     private readonly work: Work<T>,
   ) {
     this.#pacer = new Pacer(work.maxBackoff);
+    this.#prefetcher = new Prefetcher(calls, work.concurrency, (session, count) => new Batch(calls, session, work.request({ capacity: this.#capacity }), count));
   }
 
   async run(signal: Signal | undefined): Promise<void> {
@@ -70,27 +83,40 @@ export class Worker<T> {
       this.#stop.abort(error);
       throw error;
     } finally {
-      await Promise.all(this.#jobs);
-      await calls.requeued();
+      void this.#recall();
+      while (this.#running > 0) await this.#wakeup.wait();
+      await this.#prefetcher.close();
+      await calls.pool.requeued();
       forget();
     }
   }
 
   async #takeAll(taking: Signal): Promise<never> {
     const loop = new Loop(this.calls, this.work.what, taking);
-    for (;;) {
-      while (this.#jobs.size >= this.work.concurrency) await this.#wakeup.wait(taking);
-      const job = await loop.retry(() => this.#take(loop));
-      if (job && !taking.aborted) {
-        const running = this.#process(job).finally(() => {
-          this.#jobs.delete(running);
-          this.#wakeup.serve(undefined);
-        });
-        this.#jobs.add(running);
+    const prefetcher = this.#prefetcher;
+    for (let sliceEnd = 0; ; ) {
+      while (this.#running >= this.work.concurrency) await this.#wakeup.wait(taking);
+      taking.throwIfAborted();
+      const slot = this.#pacer.interval > 0 ? undefined : prefetcher.next();
+      if (slot) {
+        const began = monotonic();
+        this.#startPrefetched(slot);
+        // If the job is over at once, its outcome must be recorded before the next job can block the event loop.
+        await (began < sliceEnd ? afterMicrotasks() : nextTurn());
+        if (began >= sliceEnd) sliceEnd = monotonic() + TIME_SLICE;
+      } else if (prefetcher.pending) {
+        await abortable(prefetcher.pending, taking);
       } else {
-        await job?.requeue().catch(ignore);
+        const job = await loop.retry(() => this.#take(loop));
+        if (job && !taking.aborted) void this.#process(job, this.work.callback);
+        else await job?.requeue().catch(ignore);
       }
     }
+  }
+
+  #startPrefetched(slot: Slot): void {
+    const { job, error } = slot.batch.deliver<T>(slot);
+    void this.#process(job, error ? () => Promise.reject(error) : this.work.callback, slot);
   }
 
   /** Returns the next job, or undefined if the caller must try again. */
@@ -129,7 +155,11 @@ export class Worker<T> {
   /** Receives an element. If the backoff does not admit it, the element goes back to the queue and the result is undefined. */
   async #receive(call: Partial<Call>, freshOnly: boolean): Promise<Admitted<T> | undefined> {
     const received = { attempt: 1, admitted: false };
-    const onReceived = (attempt: number): void => void Object.assign(received, { attempt, admitted: this.#pacer.admit(attempt, freshOnly) });
+    const onReceived = ({ attempt, backlog = 0 }: Received): void => {
+      received.attempt = Number(attempt);
+      received.admitted = this.#pacer.admit(received.attempt, freshOnly);
+      if (this.work.prefetch) this.#prefetcher.delivered(backlog);
+    };
     const fields: ReceiveFields = { priority: this.#pacer.interval > 0 ? LOWEST_PRIORITY : undefined, fresh_only: freshOnly || undefined };
     try {
       const job = await this.#withCapacity((capacity) => this.work.receive({ ...call, giveBack: true }, { ...fields, capacity }, onReceived));
@@ -151,7 +181,7 @@ export class Worker<T> {
   async #withCapacity(receive: (capacity: number) => Promise<Delivery<T>>): Promise<Delivery<T>> {
     for (let { capacity } = this.work; ; ) {
       try {
-        return await receive(capacity);
+        return await receive((this.#capacity = capacity));
       } catch (error) {
         const stored = isRefusal(error, "MISMATCH") ? Number(error.metadata.value) : 0;
         if (!stored || stored === capacity) throw error;
@@ -164,6 +194,7 @@ export class Worker<T> {
 
   #failed(attempt: number, limit: RefusedError | undefined): void {
     const { what, maxBackoff } = this.work;
+    void this.#recall();
     this.#pacer.failed(attempt, limit?.metadata.limit === "sessions");
     if (maxBackoff === 0 || this.#pacer.interval < Math.min(NOTABLE_INTERVAL, maxBackoff) || !this.#backoffReports.allow()) return;
     const message = `jobs keep failing, so the worker waits up to ${maxBackoff} ms between retries; to change this, set maxWorkerBackoff`;
@@ -171,14 +202,24 @@ export class Worker<T> {
   }
 
   /** Runs one job, and ends its delivery. It never rejects. */
-  async #process(job: Delivery<T>): Promise<void> {
-    const { what, grace, callback } = this.work;
+  async #process(job: Delivery<T>, callback: Work<T>["callback"], slot?: Slot): Promise<void> {
+    const { what, grace } = this.work;
+    const began = monotonic();
+    job.beforeReturn = this.#recall;
+    this.#running++;
     try {
-      await runWithGrace(job, this.#stop, grace, callback);
+      try {
+        await runWithGrace(job, this.#stop, grace, callback);
+      } finally {
+        this.#prefetcher.finished(monotonic() - began);
+      }
       if (job.interrupted) throw job.signal.reason; // it may have returned before its work was done
       if (job.failed) this.#failed(job.attempt, job.limit);
       else if (job.succeeded || !job.released) this.#pacer.succeeded(); // a rejected or requeued job says nothing about the worker
-      if (!job.released && !job.failed) await job.ack().catch((error: unknown) => reportFailure(what, error));
+      if (!job.released && !job.failed) {
+        if (slot) slot.batch.finish(slot, job);
+        else await job.ack().catch((error: unknown) => reportFailure(what, error));
+      }
     } catch (error) {
       if (this.#stop.aborted || this.calls.stopping) {
         if (!job.interrupted) reportFailure(what, error);
@@ -190,6 +231,8 @@ export class Worker<T> {
         await nack;
       }
     }
-    await job.release().catch(ignore);
+    if (!job.detached) await job.release().catch(ignore);
+    this.#running--;
+    this.#wakeup.serve(undefined);
   }
 }

@@ -123,7 +123,7 @@ const withCallback = {
   "Once.run": [(...rest) => closed.once("o").run(...rest), wait],
   "Flight.do": [(...rest) => closed.flight("f").do("k", ...rest), wait],
   "Queue.process": [(...rest) => queue.process(...rest), wait],
-  "Queue.work": [(...rest) => queue.work(...rest), { signal, concurrency: 1, grace: 1, maxWorkerBackoff: 1 }],
+  "Queue.work": [(...rest) => queue.work(...rest), { signal, concurrency: 1, grace: 1, maxWorkerBackoff: 1, prefetch: true }],
 };
 
 const withOptions = {

@@ -79,6 +79,22 @@ export async function startNode() {
       t.after(() => server.unref());
       return `127.0.0.1:${server.address().port}`;
     },
+    /** Returns a closed queue with the numbers below `count`. */
+    async fill(client, name, count) {
+      const queue = client.queue(name);
+      await queue.sendAll(upTo(count));
+      await queue.close();
+      return queue;
+    },
+    /** Removes the jobs that are ready, and returns their values. A job that has lost an attempt is returned as a string. */
+    async leftIn(name) {
+      await using client = new Client({ endpoints: endpoint });
+      const [queue, stop, left] = [client.queue(name), new AbortController(), []];
+      const size = await queue.size();
+      const note = ({ value, attempt }) => left.push(attempt === 1 ? value : `${value}, attempt ${attempt}`) === size && stop.abort();
+      if (size > 0) await queue.work(stop, note);
+      return left;
+    },
     /** Returns a client that is closed at the end of the test. */
     connect(t, options) {
       const client = new Client({ endpoints: endpoint, ...options });
@@ -101,7 +117,7 @@ export async function startNode() {
           answer.writeHead(status).end(JSON.stringify(reply));
         },
       });
-      return { client: tools.connect(t, { endpoints, ...options }), requests };
+      return { client: tools.connect(t, { endpoints, ...options }), endpoints, requests };
     },
     /** Runs a module in a process of its own, with the node in its environment. */
     run(t, source, flags = []) {

@@ -5,7 +5,7 @@ import net from "node:net";
 import { beforeEach, test } from "node:test";
 import { context, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
-import { startNode } from "./cluster.mjs";
+import { startNode, upTo } from "./cluster.mjs";
 
 const { connect, waiting } = await startNode();
 const exporter = new InMemorySpanExporter();
@@ -44,6 +44,15 @@ test("a queue has spans only within a trace", async (t) => {
   await tracer.startActiveSpan("request", use);
   const recorded = exporter.getFinishedSpans().map(({ name, kind, attributes }) => [name, kind, attributes["messaging.destination.name"]]);
   assert.deepEqual(recorded, [["coord.send", SpanKind.CLIENT, "q"], ["coord.receive", SpanKind.CLIENT, "q"]]);
+});
+
+test("merged puts and prefetched jobs each have their own span", async (t) => {
+  const [queue, stop] = [connect(t).queue("batches"), new AbortController()];
+  await tracer.startActiveSpan("request", async () => {
+    await Promise.all(upTo(100).map((i) => queue.put(i)));
+    await queue.work(stop, ({ value }) => value === 99 && stop.abort());
+  });
+  assert.deepEqual([spans("coord.send").length, spans("coord.receive").length], [100, 100]);
 });
 
 test("an instrumentation of node:net records no connection", async (t) => {
