@@ -226,8 +226,8 @@ func (s stream) consume(ctx context.Context, job func(string), ack func(m jetstr
 	return errors.Join(err, pool.Wait())
 }
 
-// Delete asks the consumer, because the stream removes acknowledged messages only later. It waits for that, so that
-// the removal does not slow down the next measurement.
+// Delete empties the shared stream. The stream removes acknowledged messages in the background, so Delete waits for
+// that, which would otherwise slow down the next turn.
 func (s stream) Delete(ctx context.Context) (int, error) {
 	consumer, err := s.consumer.Info(ctx)
 	if err != nil {
