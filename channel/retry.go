@@ -99,8 +99,17 @@ func (t *Table) DueAt(obj core.Object) core.Clock {
 	if c.delayed == 0 || isInTrash(obj) {
 		return at
 	}
+	return min(at, t.DelayEnd(obj))
+}
+
+// DelayEnd returns the time at which a channel's next delayed element becomes available, or Never.
+func (t *Table) DelayEnd(obj core.Object) core.Clock {
+	c, _ := t.channels.Get(obj)
+	if c.delayed == 0 {
+		return core.Never
+	}
 	key, _ := t.withheld.First(withheldKey{channel: c.number})
-	return min(at, key.until)
+	return key.until
 }
 
 // EndDelay moves a channel's next delayed element into the buffer, as if it had just been sent. It returns the

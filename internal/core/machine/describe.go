@@ -123,9 +123,12 @@ func (m *Machine) describe(on core.Object, holders, waiters int) *Description {
 	d := &Description{On: on, Index: m.index, Waiting: m.queues.NumArmsOn(on), Revision: m.revision}
 	objects := m.objects(on.Kind)
 	d.Properties, d.Stored = objects.Traits(on)
-	if on.Kind == core.Limiter {
+	switch on.Kind {
+	case core.Limiter:
 		d.Tokens -= float64(m.queues.Demand(on))
-	} else {
+	case core.Channel: // its timer has other purposes too
+		d.DueIn = m.until(m.channels.DelayEnd(on))
+	default:
 		d.DueIn = m.dueIn(on)
 	}
 	textBytes := 0

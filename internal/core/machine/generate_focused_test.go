@@ -24,8 +24,9 @@ const (
 	onScheduling // all of the above
 	onKeys
 	onRevocations
-	onQuotas // and idle timeouts
-	onJobs   // failing and removed jobs
+	onQuotas  // and idle timeouts
+	onJobs    // failing and removed jobs
+	onBatches // prefetched jobs, and jobs that crash their workers
 )
 
 // oneOf returns one of the values.
@@ -57,6 +58,8 @@ func (h *history) drawFocusedOp(s core.SessionID) machine.Op {
 		f = oneOf(h, onSemaphores, onRetries, onTimes, onKeys)
 	case onJobs:
 		return h.drawJobOp(s)
+	case onBatches:
+		return h.drawBatchOp(s)
 	}
 	switch {
 	case h.intn(7) == 0:

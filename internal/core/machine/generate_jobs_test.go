@@ -9,7 +9,7 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// These are the random ops and commands for failing jobs (rule E15).
+// These are the random ops and commands for failing jobs (rules E15 to E17).
 
 func TestJobsAgainstModel(t *testing.T) {
 	compareWithModel(t, *seeds/3, []string{
@@ -21,6 +21,45 @@ func TestJobsAgainstModel(t *testing.T) {
 		"removed in state 0", "removed in state 1", "removed in state 2", "removed in state 3", "removed in state 4",
 		"a removed element was dropped", "listed a failed element behind a fresh one",
 	}, onJobs)
+}
+
+func TestPrefetchAgainstModel(t *testing.T) {
+	compareWithModel(t, *seeds/3, []string{
+		"an invalid prefetch", "prefetched several", "prefetched a retry", "a batch ended before an unfit element",
+		"nothing to prefetch in a buffer", "a batch again, with gaps", "unsuitable indexes", "an index that is not held",
+		"settled a part of a batch, ending 1", "settled a part of a batch, ending 8",
+		"a batch ended early, unused true", "a batch ended early, unused false",
+		"delivered a suspect", "only suspects are left", "a suspect outlasted its isolation",
+	}, onBatches)
+}
+
+// drawBatchOp is like drawJobOp, but often prefetches, and keeps the channels from running empty.
+func (h *history) drawBatchOp(s core.SessionID) machine.Op {
+	op := h.drawJobOp(s)
+	switch {
+	case op.Type == machine.OpAck, op.Type == machine.OpNack:
+		if c := h.model.Call(h.model.Session(s), op.Target); c != nil {
+			op.Slots = h.model.Indexes(c)
+		}
+		if len(op.Slots) > 0 {
+			first := h.intn(len(op.Slots))
+			op.Slots = oneOf(h, op.Slots[first:], op.Slots[first:first+1], op.Slots[:1])
+		}
+		op.Slots = mostly(h, op.Slots, nil, []int64{0}, []int64{1, 0}, []int64{0, 0}, []int64{0, 9})
+		op.Unused = op.Type == machine.OpNack && h.intn(3) == 0
+	case op.Type == machine.OpSetPolicy && op.Policy.MaxAttempts > 0:
+		op.Policy.MaxAttempts = mostly(h, oneOf[int64](h, 2, 2, 5), 1)
+	case op.Type != machine.OpWait:
+	case op.Wait.Arms[0].Side == core.SideSend:
+		a := op.Wait.Arms[0]
+		elements := []string{a.Value, a.Value + "b", a.Value + "c", a.Value + "d"}
+		return machine.Op{Type: machine.OpSendAll, Batch: &machine.Batch{Channel: a.On.Name, Capacity: a.Limit, Codec: a.Codec, Elements: elements}}
+	case h.intn(2) == 0:
+		a := &op.Wait.Arms[0]
+		a.Prefetch, a.Fresh = mostly(h, oneOf[uint16](h, 1, 3, 1024), 1025), mostly(h, false, a.Fresh)
+		op.Wait.Try, op.Wait.LockDelay = mostly(h, true, false), mostly(h, 0, op.Wait.LockDelay)
+	}
+	return op
 }
 
 // drawJobOp is like drawRetryOp, but often uses the options of version 12.

@@ -107,7 +107,7 @@ func (h *history) step() {
 	if h.focus == onRevocations && h.intn(3) == 0 {
 		commands = slices.Insert(commands, h.intn(len(commands)+1), h.drawRevokeHold())
 	}
-	if h.focus == onJobs && h.intn(5) == 0 {
+	if h.focus >= onJobs && h.intn(5) == 0 {
 		commands = slices.Insert(commands, h.intn(len(commands)+1), h.drawJobCommand())
 	}
 	if h.focus != 0 && h.intn(30) == 0 {
@@ -166,7 +166,7 @@ func (h *history) compare(e *model.Entry) {
 	if err == nil {
 		err = h.model.CheckUsage(h.machine)
 	}
-	if err == nil && h.focus == onJobs {
+	if err == nil && h.focus >= onJobs {
 		err = h.model.CheckJobs(h.machine)
 	}
 	if err != nil {

@@ -95,7 +95,7 @@ func compareWithModel(t *testing.T, atLeast uint64, states []string, focuses ...
 
 func FuzzApply(f *testing.F) {
 	f.Add([]byte("a history is the choices it makes"))
-	for on := range byte(onJobs) {
+	for on := range byte(onBatches) {
 		choices := make([]byte, 4_000)
 		_, _ = rand.NewChaCha8([32]byte{on}).Read(choices) // never fails
 		f.Add(append([]byte{1, on + 1}, choices...))
@@ -114,7 +114,7 @@ func FuzzApply(f *testing.F) {
 			return v % n
 		}
 		h := newHistory(t, intn, map[string]int{})
-		h.focus = focus(intn(int(onJobs) + 1))
+		h.focus = focus(intn(int(onBatches) + 1))
 		h.run(0)
 		h.batches = true
 		for range 150 {

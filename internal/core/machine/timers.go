@@ -83,8 +83,10 @@ func (m *Machine) dueAt(on core.Object) core.Clock {
 
 // dueIn returns the nanoseconds until an object's timer fires, or 0 if it has no timer. The result for a
 // pending timer is at least 1.
-func (m *Machine) dueIn(on core.Object) int64 {
-	at := m.timers.get(on)
+func (m *Machine) dueIn(on core.Object) int64 { return m.until(m.timers.get(on)) }
+
+// until is like dueIn, but takes the timer's time.
+func (m *Machine) until(at core.Clock) int64 {
 	if at == core.Never {
 		return 0
 	}
@@ -122,7 +124,7 @@ func (m *Machine) fireChannel(on core.Object) (extra int64) {
 		m.channelChanged(on, false)
 		return MaxTimersPerEntry
 	}
-	if m.channels.EndIsolation(on); m.dueAt(on) <= m.clock { // an expired session may have ended the isolation already
+	if m.channels.EndIsolation(on); m.channels.DelayEnd(on) <= m.clock { // an expired session may have ended the isolation already
 		if work := m.channels.EndDelay(on); m.version >= core.VersionOfBacklogs {
 			extra = work - 1
 		}

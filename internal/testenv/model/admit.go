@@ -86,7 +86,7 @@ func (m *Model) admitArm(w *machine.Wait, a core.Arm) (core.Code, int64) {
 // holdsTooMuch reports whether an arm might get an element although its session may hold no more of that channel's
 // (rule B3). Tests are too small to reach the limit on stored results.
 func (m *Model) holdsTooMuch(s *Session, a core.Arm) bool {
-	if !a.Ack || s.unary {
+	if !a.Ack || s.unary && !isPrefetch(a) {
 		return false
 	}
 	var total, own int
@@ -98,7 +98,7 @@ func (m *Model) holdsTooMuch(s *Session, a core.Arm) bool {
 			}
 		}
 	}
-	if ch := m.FindChannel(a.On); own < 8<<20-total || ch != nil && len(ch.Buffer()) == 0 {
+	if ch := m.FindChannel(a.On); own < 8<<20-total && (!isPrefetch(a) || total < 2<<20) || ch != nil && len(ch.Buffer()) == 0 {
 		return false
 	}
 	m.reached["a session holds too much"]++

@@ -36,6 +36,7 @@ type Element struct {
 	Value    string
 	attempts int64
 	holder   *Call // the call that has not acknowledged it yet
+	index    int64 // in the batch of that call
 	due      int64 // 0 unless it is delayed
 	aside    bool
 	waited   bool // aside, for room in the dead-letter channel
@@ -222,7 +223,11 @@ func (m *Model) chanReady(c *Call, a core.Arm) bool {
 		}
 	case a.Side == core.SideSend && ch.full():
 		return false
+	case isPrefetch(a) && len(ch.prefetchable()) == 0:
+		m.reachedIf(len(ch.Buffer()) > 0, "nothing to prefetch in a buffer")
+		return false
 	case a.Side == core.SideRecv && ch.next(a) < 0:
+		m.reachedIf(slices.ContainsFunc(ch.Elements, ch.withholds), "only suspects are left")
 		m.reachedIf(len(ch.Buffer()) > 0, fmt.Sprintf("nothing fresh, one attempt %v", ch.Policy.MaxAttempts == 1))
 		return false
 	}
@@ -259,6 +264,8 @@ func (m *Model) commitChannelArm(c *Call, arm int) bool {
 		m.reachedWait("sent", waited, len(c.Arms) > 1)
 		m.addElement(ch, c, a)
 		m.finish(c, arm, "")
+	case isPrefetch(a):
+		m.deliverBatch(ch, c, arm)
 	case a.Ack:
 		m.reachedWait("delivered", waited, len(c.Arms) > 1)
 		e := ch.Elements[i]
@@ -270,9 +277,12 @@ func (m *Model) commitChannelArm(c *Call, arm int) bool {
 		m.reachedIf(e.Dead != nil, "delivered a dead letter")
 		m.reachedIf(i != ch.next(core.Arm{}), "skipped a failed element")
 		m.countOrder(ch, i)
-		if e.holder = c; e.suspect {
+		if e.holder, e.index = c, 0; e.suspect {
 			m.reached["delivered a suspect"]++
 			ch.isolated, ch.isolatedUntil = e, m.Clock+c.Session.TTL
+		}
+		if m.Version >= 12 && ch.mayPrefetch(e) {
+			c.backlog = len(ch.Buffer())
 		}
 		m.keepArm(c, arm)
 		m.grant(c, c.since)
@@ -345,43 +355,6 @@ func (m *Model) rendezvous(c *Call, arm int) {
 	}
 	m.finish(p, its, gets(otherSide(a.Side)))
 	m.finish(c, arm, gets(a.Side))
-}
-
-// elementOf returns the element that a call holds, and its channel.
-func (m *Model) elementOf(c *Call) (*Channel, int) {
-	for _, ch := range m.Channels {
-		if i := slices.IndexFunc(ch.Elements, func(e *Element) bool { return e.holder == c }); i >= 0 {
-			return ch, i
-		}
-	}
-	return nil, 0
-}
-
-// elementText formats the element of a grant, if there is one.
-func (m *Model) elementText(c *Call) string {
-	ch, i := m.elementOf(c)
-	if ch == nil {
-		return formatElement(0, "", nil)
-	}
-	return formatElement(ch.Elements[i].attempts, ch.Elements[i].Value, ch.Elements[i].Dead)
-}
-
-func (m *Model) ack(s *Session, op *machine.Op) {
-	c := m.Call(s, op.Target)
-	switch {
-	case c == nil || c.State != Held:
-		m.reached["acknowledged without a hold"]++
-		m.answer(s, op.Seq, core.NotFound, 0)
-		return
-	case !isChan(c.Arms[0].On.Kind):
-		m.reached["acknowledged another kind"]++
-		m.answer(s, op.Seq, core.Invalid, 0)
-		return
-	}
-	m.reached["acknowledged"]++
-	m.reachedUnary(s, "unary acknowledged")
-	m.release(c, machine.EndAcked)
-	m.answerAndStore(s, op.Seq, core.Done, 0)
 }
 
 func (m *Model) closeChan(s *Session, op *machine.Op) {

@@ -213,7 +213,7 @@ func (m *Model) compareJob(got *machine.Job, ch *Channel, e *Element) error {
 		return fmt.Errorf("jobs: got %+v, dead %+v\nwant %+v, dead %+v", got.Job, got.Dead, want, want.Dead)
 	case e.due != 0 && int64(got.DueIn) != e.due-m.Clock, e.since != 0 && got.Age.Milliseconds() != max(m.wallTime()-e.since, 0):
 		return fmt.Errorf("jobs: %+v has the wrong times for %+v", got, e)
-	case c != nil && (w.Session != c.Session.ID || w.Seq != c.Seq || w.Token != c.Token || w.Age != m.Clock-c.since):
+	case c != nil && (w.Session != c.Session.ID || w.Seq != c.Seq || w.Token != c.Token+core.Token(e.index) || w.Age != m.Clock-c.since):
 		return fmt.Errorf("jobs: the worker is %+v, should be %+v", w, c)
 	}
 	return nil

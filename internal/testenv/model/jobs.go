@@ -91,7 +91,9 @@ func (m *Model) removeJob(c *machine.RemoveJob) (state channel.JobState) {
 // jobs returns the elements in the order in which they are listed.
 func (ch *Channel) jobs() []*Element {
 	running := ch.where(func(e *Element) bool { return e.holder != nil })
-	slices.SortFunc(running, func(a, b *Element) int { return a.holder.ID().Compare(b.holder.ID()) })
+	slices.SortFunc(running, func(a, b *Element) int {
+		return cmp.Or(a.holder.ID().Compare(b.holder.ID()), cmp.Compare(a.index, b.index))
+	})
 	return slices.Concat(running, ch.Buffer(), ch.delayed(), ch.aside())
 }
 

@@ -138,6 +138,8 @@ type Call struct {
 
 	recalledUntil int64 // 0 unless an operator has asked for this hold
 
+	backlog int // for the first answer to a receive
+
 	// What the client said when it ended the hold.
 	unused, permanent     bool
 	overLimit, omitReason bool
@@ -244,7 +246,7 @@ func (m *Model) release(c *Call, why machine.Ending) {
 	}
 	c.State = Closed
 	m.noteFailedOnce(c, why)
-	m.returnElement(c, why)
+	m.abandonElements(c, why)
 	if c.DelayedUntil == 0 {
 		m.endRequestOf(c.Session, c.Seq, result{code: core.Over})
 	}

@@ -15,7 +15,7 @@ func (m *Model) execute(s *Session, op *machine.Op) {
 	}
 	m.caller, m.refusal, m.idleTimeout = s.client, "", op.IdleTimeout
 	switch {
-	case m.Version < 12 && (op.OverLimit || op.OmitReason || slices.ContainsFunc(op.Wait.Arms, isFresh)):
+	case m.Version < 12 && (op.OverLimit || op.OmitReason || usesBatches(op) || slices.ContainsFunc(op.Wait.Arms, isFresh)):
 		m.reached["refused before version 12"]++
 		m.answer(s, op.Seq, core.Invalid, 0)
 	case op.IdleTimeout != 0 && (op.IdleTimeout < 1_000*ms || op.IdleTimeout > 10*year):
@@ -38,8 +38,8 @@ func (m *Model) dispatch(s *Session, op *machine.Op) {
 		m.answerOp(s, op, m.releasePart(s, op))
 	case machine.OpLimiter:
 		m.answerOp(s, op, m.applyLimiterOp(s, op))
-	case machine.OpNack:
-		m.answerOp(s, op, m.nack(s, op))
+	case machine.OpAck, machine.OpNack:
+		m.answerOp(s, op, m.settle(s, op))
 	case machine.OpSetPolicy:
 		m.answerOp(s, op, m.setPolicy(op))
 	case machine.OpRedrive:
@@ -64,8 +64,6 @@ func (m *Model) dispatch(s *Session, op *machine.Op) {
 		m.add(s, op)
 	case machine.OpComplete:
 		m.complete(s, op)
-	case machine.OpAck:
-		m.ack(s, op)
 	case machine.OpClose:
 		m.closeChan(s, op)
 	case machine.OpCondWait:

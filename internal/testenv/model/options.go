@@ -3,6 +3,7 @@ package model
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
@@ -26,7 +27,11 @@ func (m *Model) answerOp(s *Session, op *machine.Op, r result) {
 // admitOptions checks the group, the minimum hold and FailFast of a wait.
 func (m *Model) admitOptions(w *machine.Wait) result {
 	const day = 24 * 60 * minute
+	a := w.Arms[0]
 	switch {
+	case slices.ContainsFunc(w.Arms, isPrefetch) && (len(w.Arms) > 1 || !isChan(a.On.Kind) || !a.Ack || a.Fresh || !w.Try || w.LockDelay != 0 || a.Prefetch > 1024):
+		m.reached["an invalid prefetch"]++
+		return invalid(1024)
 	case len(w.Group) > 256:
 		return invalid(256)
 	case w.MinHold < 0 || w.MinHold > day:

@@ -88,13 +88,9 @@ func (m *Model) endDelays() {
 	}
 }
 
-// returnElement returns or removes an element when its hold ends.
-func (m *Model) returnElement(c *Call, why machine.Ending) {
-	ch, i := m.elementOf(c)
-	if ch == nil {
-		return
-	}
-	e := ch.Elements[i]
+// returnElement returns or removes an element when its delivery ends. The call says how.
+func (m *Model) returnElement(ch *Channel, e *Element, c *Call, why machine.Ending) {
+	i := slices.Index(ch.Elements, e)
 	if e == ch.isolated {
 		ch.isolated, ch.isolatedUntil = nil, 0
 	}
@@ -173,29 +169,6 @@ func reasonOf(why machine.Ending) string {
 		machine.EndLeft:     "the receiver closed its session",
 		machine.EndRevoked:  "the session of the receiver was revoked",
 	}[why], "the receiver died or lost its session")
-}
-
-func (m *Model) nack(s *Session, op *machine.Op) result {
-	c := m.Call(s, op.Target)
-	if c == nil || c.State != Held {
-		return result{code: core.NotFound}
-	}
-	ch, i := m.elementOf(c)
-	switch {
-	case ch == nil:
-		return invalid(0)
-	case len(op.Value) > 1024:
-		return invalid(1024)
-	case op.Permanent && ch.Policy.DeadLetter == "":
-		m.reached["permanent without a dead-letter channel"]++
-		return invalid(0)
-	}
-	e := ch.Elements[i]
-	c.reason, c.permanent, c.overLimit, c.omitReason = op.Value, op.Permanent, op.OverLimit, op.OmitReason
-	m.release(c, machine.EndReleased)
-	m.reached[fmt.Sprintf("nack, permanent %v, dead %v", op.Permanent, e.aside)]++
-	m.reachedUnary(s, "unary nack")
-	return done(1 + boolValue(e.aside))
 }
 
 // openDeadLetter returns the channel of a name. If there is none, it creates one for the dead letters

@@ -193,7 +193,7 @@ func (m *Model) answerRetry(s *Session, seq core.Seq) {
 		if c.arm > 0 {
 			m.reached["granted again, a later arm"]++
 		}
-		if ch, _ := m.elementOf(c); ch != nil {
+		if ch, _ := m.heldBy(c); ch != nil {
 			m.reached["a delivery again"]++
 		}
 		m.recordGrant(c, "")

@@ -75,8 +75,8 @@ func formatList(l machine.ObjectList) string {
 	return b.String()
 }
 
-func formatElement(attempts int64, value string, dead *core.DeadLetter) string {
-	return fmt.Sprintf("attempt %d of %q, dead %+v", attempts, value, dead)
+func formatElements(e *machine.Event) string {
+	return fmt.Sprintf("attempt %d of %q, dead %+v, batch %+v, backlog %d", e.Value, e.Data, e.DeadLetter, e.Batch, e.Backlog)
 }
 
 func entriesText(e *machine.Entries) string {
@@ -131,7 +131,7 @@ func formatEvent(e machine.Event) string {
 	switch {
 	case e.Code == core.Granted:
 		return fmt.Sprintf("granted %s token %d delegated %v arm %d waited %q %s slots %v", call, e.Token, e.Delegated, e.Arm, e.WaitedFor,
-			formatElement(e.Value, e.Data, e.DeadLetter), e.Slots)
+			formatElements(&e), e.Slots)
 	case e.Code == core.Deadlock && len(e.Cycle) > 0:
 		return fmt.Sprintf("deadlock %s of %d", call, CycleLength(e.Cycle))
 	case e.WaitedFor != "":

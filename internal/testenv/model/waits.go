@@ -226,6 +226,7 @@ func (m *Model) grant(c *Call, waitedSince int64) {
 	if slices.ContainsFunc(c.Arms, alone) {
 		m.Token++
 		c.Token = m.Token
+		m.Token += core.Token(max(len(m.Indexes(c))-1, 0))
 	}
 	for _, a := range c.Arms {
 		m.addChange(c, a, machine.Change{Type: machine.ChangeGranted, N: a.N, Waited: m.Clock - waitedSince})
