@@ -18,16 +18,16 @@ func jobBugs() []bug {
 			"channel/buffer.go", "ok && c.policy.MaxAttempts != 1", "ok",
 		}}},
 		{"job-fresh-since-upgrade", "a job that failed before the upgrade stays fresh when it is requeued", traces, []edit{{
-			"channel/buffer.go", "t.tracksJobs && e.attempts > 0", "false",
+			"channel/delivery.go", "t.tracksJobs && d.attempts > 0", "false",
 		}}},
 		{"job-text-decides", "the text of a job's error can disable max_attempts", traces, []edit{{
-			dir + "retries.go", " && m.version < core.VersionOfJobs {\n		how.OverLimit = ", " {\n		how.OverLimit = how.OverLimit || ",
+			dir + "deliveries.go", " && m.version < core.VersionOfJobs {\n		how.OverLimit = ", " {\n		how.OverLimit = how.OverLimit || ",
 		}}},
 		{"job-dead-host", "each idle worker of a dead host costs a job an attempt", "internal/core/machine TestDeadHostCostsAtMostOneAttempt", []edit{{
-			dir + "retries.go", "> l.TTL/2", "> l.TTL",
+			dir + "deliveries.go", "> l.TTL/2", "> l.TTL",
 		}}},
 		{"job-crashes-forever", "a job that crashes its workers never runs out of attempts", traces, []edit{{
-			dir + "retries.go", "> l.TTL/2", "> l.TTL/4",
+			dir + "deliveries.go", "> l.TTL/2", "> l.TTL/4",
 		}}},
 		{"job-no-waits", "idle workers use up the waits that jobs need", "internal/core/machine TestJobsMayWaitBeyondTheQuota", []edit{{
 			dir + "admit.go", "AdmitWait(jobs)", "AdmitWait(min(jobs, 0))",

@@ -158,7 +158,7 @@ func (u *queueUser) settle(ctx context.Context, verb string, d *client.Delivery[
 func (u *queueUser) drain(ctx context.Context) error {
 	for ctx.Err() == nil {
 		drained := u.record(history.Op{Verb: "drained"}, func(o *history.Op) error {
-			o.Found = u.isEmpty(ctx, u.name) && u.isEmpty(ctx, deadLettersOf(u.name)) // in the order in which jobs move
+			o.Found = u.w.isEmpty(ctx, u.name) && u.w.isEmpty(ctx, deadLettersOf(u.name)) // in the order in which jobs move
 			return nil
 		})
 		if drained.Found {
@@ -174,7 +174,7 @@ func (u *queueUser) drain(ctx context.Context) error {
 }
 
 // isEmpty returns false if the cluster does not answer.
-func (u *queueUser) isEmpty(ctx context.Context, channel string) bool {
-	d, err := u.w.Client.Describe(ctx, client.KindChan, channel)
+func (w *Worker) isEmpty(ctx context.Context, channel string) bool {
+	d, err := w.Client.Describe(ctx, client.KindChan, channel)
 	return errors.Is(err, client.ErrNotFound) || err == nil && d.Held == 0
 }

@@ -61,6 +61,7 @@ func Workloads() []Workload {
 		jsonWorkload(),
 		shardsWorkload(),
 		flightWorkload(),
+		batchWorkload(),
 	}
 }
 
