@@ -16,7 +16,10 @@ from .messages import Json
 from .waiting import Flag, Stopped, Wait, sleep, within
 from .watchdog import watchdog
 
-_ACK_WAIT = 0.001  # seconds for which acknowledgements wait for each other
+# Seconds.
+_ACK_WAIT = 0.001  # for which acknowledgements wait for each other
+_CHECK_INTERVAL = 0.001  # far below the margin of a session's deadline (rule K7)
+
 _ACK, _NACK = "channels:acknowledge", "channels:nack"
 _UNUSED = {"unused": True}
 
@@ -31,32 +34,36 @@ class Prefetched(Grant):
         self.what, self.session, self.request_id, self.link = hold.what, hold.session, hold.request_id, hold.link
         self.answer = {"element": batch.elements[index], "attempt": batch.attempts[index]}
         self.token = hold.token + index
-        self.lost, self._unreported, self._unended = Flag(), {"loss": True}, [True]
+        self.lost, self._unreported = Flag(), {"loss": True}
         batch.running.add(self)
         self.cancelled = hold.cancelled  # last, so that either the job sees a cancellation or the batch sees the job
+
+    def may_start(self, now: float) -> bool:
+        """Report whether the job is still held. A full check takes a system call, so the batch's jobs share it."""
+        batch = self.batch
+        if now > batch.checked_until or self.session.lost.is_set:
+            if self.loss():
+                return False
+            batch.checked_until = now + _CHECK_INTERVAL
+        return not self.cancelled
 
     def end(self) -> bool:
         """End the job for the program. The caller that gets True must report its outcome to the batch."""
         self.loss()
-        self.ended = True
-        try:
-            del self._unended[0]
-        except IndexError:
-            return False
-        self.batch.running.discard(self)
-        self.end_work()
-        return True
+        return self._leave()
 
     def abandon(self) -> None:
         """Return the element without waiting, unless the job has ended."""
         if self.end():
             self.batch.give_back([self.index], bool(self.cancelled) or self.link.sessions.stopping.is_set)
 
-    def acknowledge(self) -> None:
-        """Acknowledge the element without waiting, unless the job has ended."""
+    def acknowledge(self) -> bool:
+        """Acknowledge the element without waiting. Return False instead if the job has ended or was given notice."""
+        if self._loss or self.cancelled or not self._leave():
+            return False
         self.finished = True
-        if self.end():
-            self.batch.acknowledge(self.index)
+        self.batch.acknowledge(self.index)
+        return True
 
     async def release(self, requeue: bool) -> None:
         """Return the element unless the job has ended. See `Calls.release`."""
@@ -75,6 +82,15 @@ class Prefetched(Grant):
             raise self.error()
         if report.error:
             raise copy.copy(report.error)
+
+    def _leave(self) -> bool:
+        self.ended = True
+        try:
+            self.batch.running.remove(self)  # only one thread can
+        except KeyError:
+            return False
+        self.end_work()
+        return True
 
 
 class _Report(Flag):
@@ -97,6 +113,7 @@ class Batch:
         self.attempts: list[int] = hold.answer["attempts"]
         self.running: set[Grant] = set()
         self.ended = Flag()
+        self.checked_until = 0.0  # on the monotonic clock; until then, the lease counts as valid for new jobs
         self._calls = calls
         self._acks: deque[int] = deque()
         self._reports: deque[_Report] = deque()

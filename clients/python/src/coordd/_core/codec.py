@@ -43,7 +43,11 @@ def encode(value: object) -> bytes:
 def decode(data: bytes) -> Any:
     """Return the value of JSON, or raise JSONDecodeError, whose `doc` is the data decoded with surrogateescape."""
     try:
-        return _DECODER.decode(data.decode())
+        text = data.decode()
+        if text[:1].isspace():
+            return _DECODER.decode(text)
+        value, end = _DECODER.raw_decode(text)  # looking for whitespace takes longer than decoding a short value
+        return value if end == len(text) else _DECODER.decode(text)
     except json.JSONDecodeError:
         raise
     except (ValueError, RecursionError) as error:

@@ -9,6 +9,8 @@ from typing import TypeIs
 
 from . import native
 
+_PLAIN = {bool, int, float, str, bytes, tuple, list, dict}
+
 
 def check_function(function: object) -> None:
     """Raise TypeError unless calling this runs its code."""
@@ -26,6 +28,8 @@ def is_pool_map(result: object) -> TypeIs[Generator[object]]:
 
 def check_result(result: object) -> None:
     """Raise TypeError if a function has returned work that has yet to run."""
+    if type(result) in _PLAIN:  # the checks below take longer than a short job
+        return
     if isinstance(result, (Coroutine, asyncio.Future)):
         if inspect.iscoroutine(result) and inspect.getcoroutinestate(result) == inspect.CORO_CREATED:
             result.close()  # otherwise Python reports the same mistake again

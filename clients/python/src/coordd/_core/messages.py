@@ -1,6 +1,6 @@
 """Converts values to and from the JSON of the API."""
 
-import base64
+import binascii
 import json
 from typing import Any
 
@@ -23,12 +23,12 @@ def parse_duration(text: str | None) -> float:
 
 def encode(data: bytes) -> str:
     """Return bytes as the API has them."""
-    return base64.b64encode(data).decode()
+    return binascii.b2a_base64(data, newline=False).decode()
 
 
 def parse_value(text: str) -> Any:
     """Return the value whose JSON the API has as bytes. See `codec.decode` for its errors."""
-    return codec.decode(base64.b64decode(text))
+    return codec.decode(binascii.a2b_base64(text))
 
 
 def parse_answer(status: int, data: bytearray) -> Json | None:

@@ -137,8 +137,10 @@ def sleeper() -> tuple[Callable[[float], object], Callable[[], object]]:
     lock.acquire()
 
     def wake() -> None:
-        with contextlib.suppress(RuntimeError):  # it is awake
+        try:
             lock.release()
+        except RuntimeError:  # it is awake
+            pass
 
     return lambda seconds: lock.acquire(timeout=seconds), wake
 

@@ -211,7 +211,7 @@ class Queue(_signatures.Queue):
                 "handle it in `with job:`, or use Queue.work"))
 
     def _serve(self, worker: Worker, function: Callable[[Delivery], object]) -> None:
-        attempt = partial(_attempt, worker, function)
+        attempt = partial(_attempt, function)
         while grant := worker.take() or run(self._runner, worker.next):
             job = Delivery(self._runner, grant, self._interrupt, exits=False)
             try:
@@ -224,14 +224,11 @@ class Queue(_signatures.Queue):
                 worker.renew_slice(end)
 
 
-def _attempt(worker: Worker, function: Callable[[Delivery], object], job: Delivery) -> None:
+def _attempt(function: Callable[[Delivery], object], job: Delivery) -> None:
     """Run a job. Whatever it raises becomes an ordinary exception, so that `sys.exit` does not end the worker."""
-    began = native.monotonic()
     try:
         _style.call_program(function, job)
     except BaseException as error:
         if isinstance(_style.failure(error), Exception):
             raise
         raise RuntimeError(f"the job raised {error!r}") from error
-    finally:
-        worker.record(native.monotonic() - began)
