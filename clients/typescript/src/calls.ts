@@ -8,7 +8,7 @@ import { ClientClosedError, isRefusal, outcomeUnknown, OutcomeUnknownError, Refu
 import { publish } from "./events.js";
 import { Extras, makeRoom } from "./extras.js";
 import { inTime, LocalQueue, Turn } from "./local-queue.js";
-import { Group, type Member } from "./merging.js";
+import { Group, type Line, Lines, type Member } from "./merging.js";
 import { Pool } from "./pool.js";
 import { type Description, duration, type Granted, type ObjectPage } from "./protocol.js";
 import { type Scope, Scopes } from "./scopes.js";
@@ -39,6 +39,7 @@ interface Run<T> extends Member {
   /** Set while the session of a call that was given up is being closed. */
   cleanup?: Promise<void>;
   queue?: LocalQueue;
+  line?: Line;
 }
 
 /** A hold that a group has acquired for whichever member comes first. */
@@ -56,6 +57,7 @@ export class Calls {
   readonly #draining = new Cancellation();
   readonly #closed = new Cancellation();
   readonly #queues = new Map<string, LocalQueue>();
+  readonly #lines = new Lines();
   readonly #extraReaders = new Extras();
   readonly #preferredWait: number;
   #waiting = 0;
@@ -189,10 +191,10 @@ export class Calls {
     const { call, signal } = run;
     const end = call.timeout === 0 ? Infinity : run.end;
     const waits = !gate.tryEnter();
-    if (waits && !(await inTime((limit) => gate.waiters.wait(limit), end, signal))) return this.#runMerged(run, gate, false);
+    if (waits && !(await inTime((limit) => gate.waiters.wait(limit), end, signal))) return run.line ? this.#runMerged(run, run.line, false) : this.#runInSessions(run);
     const turn = new Turn(gate);
     try {
-      if (call.merge) return await this.#runMerged(run, gate, waits);
+      if (run.line) return await this.#runMerged(run, run.line, waits || run.line.busy);
       if (call.reader) return await turn.read((limit) => this.#runInSessions(run, limit, turn), end, signal, this.#extraReaders);
       return await turn.alone(() => this.#runInSessions(run), end, signal);
     } catch (error) {
@@ -212,19 +214,20 @@ export class Calls {
 
   /** Runs a call that others can take along (rule K33). */
   async #runInLine<T>(run: Run<T>, gate: LocalQueue, key: string): Promise<T> {
-    gate.line.members.add(run);
+    const line = (run.line = this.#lines.of(key));
+    line.members.add(run);
     try {
       return await this.#runInTurn(run, gate, key);
     } catch (error) {
       if (!run.seat) throw error;
       return this.#served(run, run.seat.group.leave(run.seat.index, run.call.what, error));
     } finally {
-      gate.line.members.delete(run);
+      line.members.delete(run);
     }
   }
 
   /** Takes the call's result from its group, which it starts if it `leads`. If it is not served, it is sent alone. */
-  async #runMerged<T>(run: Run<T>, { line }: LocalQueue, leads: boolean): Promise<T> {
+  async #runMerged<T>(run: Run<T>, line: Line, leads: boolean): Promise<T> {
     const { call, hold, signal } = run;
     if (run.seat?.group.passedOver(run.seat.index)) run.seat = undefined;
     // During an outage, a caller that gives up can be sure that its call had no effect only if it was sent alone.

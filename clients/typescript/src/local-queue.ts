@@ -3,7 +3,6 @@
 import { type Signal, withSignals } from "./cancellation.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import type { Extras } from "./extras.js";
-import { Line } from "./merging.js";
 import { abortable, Gate, ignore, within } from "./waiting.js";
 
 /** Each reader needs a session and a connection while it waits in the cluster. */
@@ -18,11 +17,6 @@ export class LocalQueue extends Gate {
   accepted = false;
   /** The readers that have passed on their turn. Each promise resolves when its call ends. */
   readonly readers = new Set<Promise<void>>();
-  #line: Line | undefined;
-
-  get line(): Line {
-    return (this.#line ??= new Line());
-  }
 }
 
 /** The turn of a call that has entered its queue's gate. */

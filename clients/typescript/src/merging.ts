@@ -16,6 +16,9 @@ const MAX_CHANGES = 1024;
 /** While groups are useless, as at a contended semaphore, up to this many calls go alone between two of them. */
 const MAX_PAUSE = 64;
 
+/** Idle lines are dropped each time this many lines have been added. */
+const SWEEP_INTERVAL = 64;
+
 /** A call in progress. */
 export interface Member {
   call: Call;
@@ -29,6 +32,8 @@ export interface Member {
 /** The calls of a local queue that have not been sent alone, in order. */
 export class Line {
   readonly members = new Set<Member>();
+  /** Whether the latest calls have merged, so that a new call can expect company. */
+  busy = false;
   /** The size limit of the next group. */
   #limit: number | undefined;
   /** How many calls must go alone before the next group, and after the next useless one. */
@@ -50,7 +55,8 @@ export class Line {
       if (merge?.settings !== settings || (weight += merge.weight) > maxWeight || group.length === limit) break;
       if (!member.signal.aborted) group.push(member);
     }
-    return group.length > 1 ? group : undefined;
+    this.busy = group.length > 1;
+    return this.busy ? group : undefined;
   }
 
   /** Adapts the next group to the last one, because the cluster also logs the calls that it does not serve. */
@@ -60,6 +66,19 @@ export class Line {
     if (served === size) return;
     this.#alone = served > 0 ? this.#pause : this.#pause - 1; // otherwise the first call already has its turn
     if (served <= 1) this.#pause = Math.min(2 * this.#pause, MAX_PAUSE);
+  }
+}
+
+/** A line outlasts its local queue, which is empty whenever all callers are using what they have got. */
+export class Lines {
+  readonly #lines = new Map<string, Line>();
+  #added = 0;
+
+  of(key: string): Line {
+    return this.#lines.getOrInsertComputed(key, () => {
+      if (++this.#added % SWEEP_INTERVAL === 0) this.#lines.forEach((line, key) => line.members.size === 0 && this.#lines.delete(key));
+      return new Line();
+    });
   }
 }
 

@@ -155,6 +155,15 @@ describe("queued semaphore calls", { concurrency: true, timeout: 120_000 }, () =
     assert.deepEqual(permits.map(([i]) => i), upTo(12));
   });
 
+  test("start together after a wave that has merged", async (t) => {
+    const { client, requests } = await record(t);
+    const wave = async () => Promise.all((await Promise.all(upTo(7).map(() => client.semaphore("waves", 7).acquire()))).map((permit) => permit.release()));
+    await wave();
+    requests.length = 0;
+    await wave();
+    assert.equal(requests.filter(isTry).length, 7);
+  });
+
   test("give a permit to the first caller, whichever request got it", async (t) => {
     let tries = 0;
     const [{ client }, order] = [await record(t, (request) => (isTry(request) && tries++ === 0 ? refusal("BUSY") : undefined)), []];
