@@ -10,9 +10,6 @@ export const MAX_VALUE_BYTES = 65_536;
 /** Matches the strings and numbers in valid JSON. */
 const LITERALS = /"(?:[^"\\]|\\.)*"|\d[\d.eE+-]*/g;
 
-/** Matches any number that might be too large, so that other JSON needs no closer look. */
-const LARGE_NUMBER = /(?<![\d.])\d{16}|[eE]\+?\d{3,}(?![\w"-])/;
-
 /** Matches an access to a private field, even if TypeScript, Babel or esbuild has compiled it, but not a call of a private method. */
 const PRIVATE_FIELD = /\bthis\.#[\w$]+(?![\w$(])|PrivateFieldGet\)?\(this, [\w$]+, "f"|_classPrivateFieldInitSpec\(this|__privateGet\(this/;
 
@@ -97,6 +94,16 @@ function isExact(literal: string): boolean {
   return Number.isFinite(number) && (/\D/.test(literal) || (String(number) === literal && BigInt(number) === BigInt(literal)));
 }
 
+/** Reports whether parsing might have rounded a number. This is much faster than scanning long strings for digits. */
+function hasLargeNumber(value: unknown): boolean {
+  for (const parts = [value]; parts.length > 0; ) {
+    const part = parts.pop();
+    if (typeof part === "number" && Math.abs(part) > Number.MAX_SAFE_INTEGER) return true;
+    if (typeof part === "object" && part !== null) for (const inner of Array.isArray(part) ? part : Object.values(part)) parts.push(inner);
+  }
+  return false;
+}
+
 export function base64Of(text: string): string {
   return Buffer.from(text).toString("base64");
 }
@@ -117,7 +124,7 @@ export function decode(what: string, base64: string, advice: string): unknown {
   } catch (cause) {
     throw new Undecodable(`${what} is not JSON; ${advice}`, { cause });
   }
-  const rounded = LARGE_NUMBER.test(json) && json.match(LITERALS)?.find((literal) => !literal.startsWith('"') && !isExact(literal));
+  const rounded = hasLargeNumber(value) && json.match(LITERALS)?.find((literal) => !literal.startsWith('"') && !isExact(literal));
   if (rounded) throw new Undecodable(`${what} contains the number ${rounded}, which JavaScript would round, so write it as a string; ${advice}`);
   return value;
 }
