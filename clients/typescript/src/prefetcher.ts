@@ -38,8 +38,12 @@ export class Prefetcher {
   #duration: number | undefined;
   /** The average size of the latest batch's elements. */
   #size = 1;
+  /** The window of the latest request. */
+  #window = 0;
   /** Limits the window, and doubles with each request. */
   #limit: number;
+  /** The number of prefetched jobs that have started since the last recall. */
+  #started = 0;
 
   constructor(
     private readonly calls: Calls,
@@ -69,6 +73,7 @@ export class Prefetcher {
   next(): Slot | undefined {
     const [first] = this.#ready;
     const slot = first?.batch.start();
+    if (slot) this.#started++;
     if (first && !slot) void this.recall();
     else if (first?.batch.waiting === 0) clearTimeout(this.#ready.shift()?.timer);
     if (this.#backlog && !this.#request && !this.#requeues) this.#refill();
@@ -79,7 +84,8 @@ export class Prefetcher {
   recall(): Promise<void> | undefined {
     this.#backlog = false;
     if (this.#ready.length === 0 && !this.#request) return this.#requeues;
-    this.#limit = FIRST_WINDOW;
+    this.#limit = Math.max(FIRST_WINDOW, this.#started / 2); // whatever caused the recall might recur as soon
+    this.#started = 0;
     this.#request?.recalled.abort();
     for (const { timer } of this.#ready.splice(0)) clearTimeout(timer);
     const requeues = Promise.all([this.#request?.ended, ...this.#batches.values().map((batch) => batch.recall())]).then(() => {
@@ -100,9 +106,10 @@ export class Prefetcher {
     const window = Math.min(this.#limit, (this.concurrency * WINDOW_TIME) / duration, MAX_WINDOW, MAX_WINDOW_SIZE / this.#size);
     let waiting = 0;
     for (const { batch } of this.#ready) waiting += batch.waiting;
-    if (waiting > window / 2) return;
+    if (waiting > Math.min(window, this.#window) / 2) return;
     const needed = this.calls.extraSessions.admit();
     if (!needed || [...this.#batches].filter(({ running }) => running === 0).length >= MAX_IDLE_BATCHES) return;
+    this.#window = window;
     this.#limit = Math.min(2 * this.#limit, MAX_WINDOW);
     this.#backlog = false;
     const recalled = new Cancellation();

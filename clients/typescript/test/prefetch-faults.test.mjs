@@ -34,26 +34,21 @@ describe("a job that blocks the event loop", { timeout: 120_000 }, () => {
   }
 
   test("does not hold back a batch that arrives meanwhile", async (t) => {
-    const blocked = Promise.withResolvers();
-    let late;
-    // Only the first batch arrives before a job blocks.
-    const hook = (request) => (request.body.prefetch && (late = late ? blocked.promise.then(request.forward) : request.forward()));
-    const { endpoints } = await record(t, (request) => hook(request) || undefined);
+    let granted = 0;
+    const { endpoints } = await record(t, ({ body, forward }) => body.prefetch && delay(20).then(forward).finally(() => granted++));
     await fill(connect(t), "unread", JOBS);
     const { line } = run(t, `${prelude}
-      let pending;
-      const { Prefetcher } = await import("./dist/prefetcher.js");
-      const { next } = Prefetcher.prototype;
-      Prefetcher.prototype.next = function () { const slot = next.call(this); pending = this.pending; return slot; };
-      await new Client({ endpoints: "${endpoints}", ttl: 600_000 }).queue("unread").work(async ({ value }) => {
-        if (!pending) return;
-        await new Promise((resolve) => setImmediate(resolve));
-        console.log(String(value));
-        block();
+      import { Session } from "./dist/session.js";
+      let [requested, arrived] = [0, 0];
+      const { ask } = Session.prototype;
+      Session.prototype.ask = function (order) {
+        return order.type === "prefetch" ? (requested++, ask.call(this, order).finally(() => arrived++)) : ask.call(this, order);
+      };
+      await new Client({ endpoints: "${endpoints}", ttl: 600_000 }).queue("unread").work(({ value }) => {
+        if (requested > arrived) console.log(JSON.stringify([value, requested])), block();
       });`);
-    const value = Number(await line());
-    blocked.resolve();
-    await late;
+    const [value, requested] = JSON.parse(await line());
+    await until(() => granted >= requested);
     await unacknowledged("unread", 1);
     assert.deepEqual(await leftIn("unread"), upTo(JOBS).slice(value + 1));
   });

@@ -22,7 +22,7 @@ test("no job can both start and be requeued", () => {
 
 describe("the window", () => {
   /** Returns the sizes of the first requests of a worker whose batches arrive at once. */
-  async function requestsOf({ concurrency = 1, durations = [0.001], backlog = 8, element = "MQ==", ends = true }) {
+  async function requestsOf({ concurrency = 1, durations = [0.001], backlog = 8, element = "MQ==", ends = true, recallAfter }) {
     const counts = [];
     const calls = { pool: { take: async () => ({}) }, extraSessions: { admit: () => new AbortController().signal } };
     const prefetcher = new Prefetcher(calls, concurrency, (_, waiting) => {
@@ -32,14 +32,19 @@ describe("the window", () => {
     });
     durations.forEach((ms) => prefetcher.finished(ms));
     prefetcher.delivered(backlog);
-    while (counts.length < 10 && (prefetcher.next() || prefetcher.pending)) await prefetcher.pending;
+    for (let started = 0; counts.length < 10; await prefetcher.pending) {
+      const job = prefetcher.next();
+      if (!job && !prefetcher.pending) break;
+      if (job && ++started % recallAfter === 0) await prefetcher.recall().then(() => prefetcher.delivered(backlog));
+    }
     await prefetcher.recall();
     return counts;
   }
 
   for (const [when, settings, counts] of [
-    ["doubles up to 1,024 jobs", {}, [16, 17, 33, 65, 129, 257, 513, 512, 512, 512]],
-    ["starts at the concurrency", { concurrency: 600 }, [600, ...Array(9).fill(512)]],
+    ["doubles up to 1,024 jobs", {}, [16, 24, 48, 96, 192, 384, 768, 512, 512, 512]],
+    ["starts at the concurrency", { concurrency: 600 }, [600, 724, ...Array(8).fill(512)]],
+    ["shrinks to half of the jobs between two recalls", { concurrency: 600, recallAfter: 100 }, [600, 50, 75, 150, 50, 75, 150, 50, 75, 150]],
     ["holds 10 ms of work per slot", { concurrency: 2, durations: [2] }, [10, ...Array(9).fill(5)]],
     ["holds 1 MiB", { element: "x".repeat(80_000) }, [16, 10, ...Array(8).fill(10)]],
     ["survives one slow job", { durations: [0, 10_000] }, [4, ...Array(9).fill(2)]],
