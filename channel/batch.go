@@ -12,27 +12,36 @@ func (c channel) mayPrefetch(at position, e element) bool {
 	return !at.lost && e.dead == nil && c.policy.MaxAttempts != 1
 }
 
-// peekPrefetchable returns a channel's next element, if it can be part of a batch.
-func (t *Table) peekPrefetchable(c channel) (position, element, bool) {
+// firstPrefetchable returns the position of a channel's next element, if it can be part of a batch.
+func (t *Table) firstPrefetchable(c channel) (position, bool) {
 	at, ok := t.first(c)
 	if !ok {
-		return at, element{}, false
+		return at, false
 	}
 	e, _ := t.buffered.Get(at)
-	return at, e, c.mayPrefetch(at, e)
+	return at, c.mayPrefetch(at, e)
 }
 
 // receiveBatch delivers the elements at the front of the buffer. The first one must be prefetchable.
 func (t *Table) receiveBatch(id core.ID, a core.Arm, c channel) core.Result {
-	limit := min(int64(a.Prefetch), c.buffered)
-	batch, n := make([]core.Prefetched, 0, limit), int64(0)
-	at, e, more := t.peekPrefetchable(c)
-	for size := 0; more && n < limit && size < core.MaxPrefetchBytes; n++ {
-		t.buffered.Delete(at)
-		d := t.deliver(deliveryKey{c.number, id, n}, at, e)
-		batch, size = append(batch, core.Prefetched{Data: d.value, Attempt: d.attempts}), size+len(d.value)
-		at, e, more = t.peekPrefetchable(c)
+	batch, size := make([]core.Prefetched, 0, min(int64(a.Prefetch), c.buffered)), 0
+	hasRoom := func() bool { return len(batch) < int(a.Prefetch) && size < core.MaxPrefetchBytes }
+	first, more := t.firstPrefetchable(c)
+	for ; more && hasRoom(); first, more = t.firstPrefetchable(c) {
+		next := first // no other element comes between consecutive send numbers, so these need no search
+		for at, e := range t.buffered.Scan(first) {
+			if at != next || !c.mayPrefetch(at, e) || !hasRoom() {
+				break
+			}
+			d := t.deliver(deliveryKey{c.number, id, int64(len(batch))}, at, e)
+			batch, size = append(batch, core.Prefetched{Data: d.value, Attempt: d.attempts}), size+len(d.value)
+			next.sendNumber++
+		}
+		for ; first != next; first.sendNumber++ {
+			t.buffered.Delete(first)
+		}
 	}
+	n := int64(len(batch))
 	c.buffered, c.unacked = c.buffered-n, c.unacked+n
 	t.countDelivery(id, n)
 	t.channels.Put(a.On, c)
@@ -70,15 +79,18 @@ func (t *Table) HoldsAny(id core.ID, obj core.Object) bool {
 }
 
 // HeldBytes returns the total size of some of a call's elements, as in [Table.Delivered]. It returns false unless
-// the call holds all of them.
+// the call holds all of them. The indexes must ascend.
 func (t *Table) HeldBytes(id core.ID, obj core.Object, indexes []int64) (n int, ok bool) {
 	c, _ := t.channels.Get(obj)
-	for _, index := range indexes {
-		d, ok := t.deliveries.Get(deliveryKey{c.number, id, index})
-		if !ok {
-			return 0, false
+	for key, d := range t.deliveries.Scan(deliveryKey{c.number, id, indexes[0]}) {
+		if key.channel != c.number || key.id != id || key.index > indexes[0] {
+			break
 		}
-		n += d.size()
+		if key.index == indexes[0] {
+			if n, indexes = n+d.size(), indexes[1:]; len(indexes) == 0 {
+				return n, true
+			}
+		}
 	}
-	return n, true
+	return 0, false
 }

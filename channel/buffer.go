@@ -53,7 +53,7 @@ func (t *Table) offers(c channel, a core.Arm) (ok bool) {
 		_, ok = t.firstFresh(c)
 		return ok && c.policy.MaxAttempts != 1
 	case a.Prefetch != 0:
-		_, _, ok = t.peekPrefetchable(c)
+		_, ok = t.firstPrefetchable(c)
 	case c.isolation.until != 0:
 		_, ok = t.first(c)
 	default:

@@ -5,6 +5,8 @@ package machine_test
 import (
 	"runtime"
 	"runtime/debug"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -116,4 +118,34 @@ func BenchmarkMillionElements(b *testing.B) {
 			b.ReportMetric(float64(entries), "steps")
 		})
 	}
+}
+
+// A job is sent in bulk, prefetched and acknowledged, in batches of 512 and behind a backlog.
+func BenchmarkJob(b *testing.B) {
+	const n = 512
+	r := newHarness(b)
+	c := &r.callers(1)[0]
+	send := machine.Op{Type: machine.OpSendAll, Batch: &machine.Batch{
+		Channel: "jobs", Capacity: core.MaxCapacity, Elements: slices.Repeat([]string{strings.Repeat("x", 64)}, n),
+	}}
+	arm := ackArm("jobs", core.MaxCapacity)
+	arm.Prefetch = n
+	prefetch, ack := machine.Op{Type: machine.OpWait, Wait: machine.Wait{Arms: []core.Arm{arm}, Commit: core.CommitAny, Try: true}}, ackOp(0)
+	for i := range int64(n) {
+		ack.Slots = append(ack.Slots, i)
+	}
+	for range 100 {
+		r.apply(1, c.op(send))
+	}
+	for b.Loop() {
+		c.frame.Acked = []machine.Range{{First: 1, Last: c.last}}
+		r.apply(1, c.op(send))
+		r.apply(1, c.op(prefetch))
+		ack.Target = c.last
+		r.apply(1, c.op(ack))
+	}
+	if held := r.machine.Traits(arm.On).Held; held != 100*n {
+		b.Fatalf("the channel has %d elements", held)
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*n), "ns/job")
 }

@@ -32,12 +32,16 @@ func (op *Op) hasIndexes() bool {
 }
 
 // recordDelivery does the bookkeeping for a new hold on elements.
-func (m *Machine) recordDelivery(id core.ID, h *session.Hold) {
-	a := &h.Arms[0]
-	size, _ := m.channels.HeldBytes(id, a.On, m.channels.Indexes(id, a.On))
+func (m *Machine) recordDelivery(id core.ID, h *session.Hold, r core.Result) {
+	size := len(r.Data) + r.DeadLetter.Size()
+	if r.Batch != nil {
+		for _, e := range *r.Batch {
+			size += len(e.Data)
+		}
+	}
 	m.sessions.AddHeldBytes(sourceOf(id, h), size)
 	l, _ := m.sessions.Lease(id.Session)
-	m.channels.Isolate(id, a.On, m.clock+core.Clock(l.TTL))
+	m.channels.Isolate(id, h.Arms[0].On, m.clock+core.Clock(l.TTL))
 }
 
 // A settlement is the part of a hold that an OpAck or OpNack ends.

@@ -205,7 +205,7 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 	}
 	m.sessions.AddHold(id, h)
 	if !isOneLock(h.Arms) {
-		m.recordPermitsAndData(id, w, &h)
+		m.recordPermitsAndData(id, w, &h, r)
 	}
 	if key := m.sessions.Key(id.Session); key != nil { // a key session has no client to notify
 		if key.Place {
@@ -225,7 +225,7 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 
 // recordPermitsAndData does the bookkeeping for a new hold. For a semaphore, it updates the rounds and
 // slots. For a channel, it records the size of the elements, and isolates a suspect.
-func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *session.Hold) {
+func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *session.Hold, r core.Result) {
 	for _, a := range h.Arms {
 		if isSemaphore(a) {
 			m.queues.Serve(w, a.On)
@@ -235,7 +235,7 @@ func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *sessi
 		m.assignSlots(id, h.Arms)
 	}
 	if h.Arms[0].On.Kind == core.Channel { // the first arm is enough, because a LockAll cannot include a channel
-		m.recordDelivery(id, h)
+		m.recordDelivery(id, h, r)
 	}
 }
 

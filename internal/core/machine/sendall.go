@@ -57,7 +57,10 @@ func (m *Machine) sendAll(id core.ID, b *Batch) {
 		if code != core.Done {
 			break // even if a later, smaller element would fit
 		}
-		sent++
+		if sent++; m.queues.NumArmsOn(w.Arms[0].On) == 0 { // nobody has to be served between the remaining elements
+			sent += m.channels.SendMore(id, w.Arms[0], b.Priority, b.Elements[sent:])
+			break
+		}
 	}
 	m.markChanged(w.Arms[0].On)
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: sent})
