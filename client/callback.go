@@ -55,6 +55,18 @@ func (h *hold) warnIfHung(ctx context.Context) (stop func()) {
 	})
 }
 
+// watchJob is like warnIfHung for a job of a worker, but costs nothing until the job is cancelled. Call it at that point.
+func (h *hold) watchJob() {
+	if !h.jobRuns.Load() {
+		return
+	}
+	time.AfterFunc(hungAfter, func() {
+		if !errors.Is(h.endError(), ErrReleased) && h.jobRuns.Swap(false) {
+			h.session.logHung(h.Context(), h.request.ref)
+		}
+	})
+}
+
 func (s *session) logHung(ctx context.Context, ref Ref) {
 	s.cfg.network.Logger.Warn("function is still running after its context was cancelled; pass the context to every blocking call",
 		"object", ref.String(), "after", hungAfter, "cause", context.Cause(ctx))

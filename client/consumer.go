@@ -153,11 +153,15 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 	}
 	defer s.session.endCallback()
 	ctx := job.Context()
+	job.hold.jobRuns.Store(true)
 	if s.current.Store(job.hold); s.working.Err() != nil {
 		s.interrupt()
+	} else if ctx.Err() != nil { // it was lost just now
+		job.hold.watchJob()
 	}
 	err, returned, began := errGoexit, false, time.Now()
 	defer func() {
+		job.hold.jobRuns.Store(false)
 		s.ahead.observe(time.Since(began))
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n\n%s", p, debug.Stack())
@@ -173,7 +177,6 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 			s.fail(job, err)
 		}
 	}()
-	defer job.hold.warnIfHung(ctx)()
 	if err, returned = s.f(ctx, job), true; err != nil || job.failed.Load() {
 		return
 	}
@@ -196,6 +199,7 @@ func (s *consumer[T]) run(job *Delivery[T]) {
 func (s *consumer[T]) interrupt() {
 	if h := s.current.Load(); h != nil {
 		h.cancel(context.Cause(s.working))
+		h.watchJob()
 	}
 }
 

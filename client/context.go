@@ -64,11 +64,23 @@ func ContextWithHold(ctx context.Context, h *Hold) context.Context {
 // contextWithHold returns a copy of ctx that carries h. Releasing or losing h does not cancel the
 // returned context.
 func contextWithHold(ctx context.Context, h *hold) context.Context {
-	ctx = context.WithValue(ctx, lineageKey{}, &lineage{hold: h, next: lineageOf(ctx)})
-	if h.token != 0 {
-		ctx = ContextWithToken(ctx, h.token)
+	return &holdContext{ctx, lineage{hold: h, next: lineageOf(ctx)}}
+}
+
+// A holdContext is like two calls of context.WithValue, but needs only one allocation.
+type holdContext struct {
+	context.Context //nolint:containedctx // the parent
+	lineage         lineage
+}
+
+func (c *holdContext) Value(key any) any {
+	switch token := c.lineage.hold.token; {
+	case key == lineageKey{}:
+		return &c.lineage
+	case key == tokenKey{} && token != 0:
+		return token
 	}
-	return ctx
+	return c.Context.Value(key)
 }
 
 type lineageKey struct{}

@@ -48,6 +48,7 @@ type hold struct {
 
 	end         atomic.Pointer[holdEnd] // nil while held; set once, with session.mu held
 	pendingEnds atomic.Int32            // in-flight calls that end the hold on success; written under session.mu
+	jobRuns     atomic.Bool             // a worker's function is running, and has not been logged as hung
 
 	mu               sync.Mutex
 	ctx              context.Context //nolint:containedctx // Context returns it
@@ -351,6 +352,7 @@ func (h *hold) setLost(reason Reason, detail string) bool {
 		return false
 	}
 	h.setEnd(&holdEnd{lost: lost})
+	h.watchJob()
 	if reason == ReasonRevoked && lost.Held < instantRecall {
 		go h.session.renewNow() // in a goroutine, because it needs session.mu
 	}

@@ -213,8 +213,7 @@ func (ch *Chan[T]) nextPrefetched(p *prefetcher) (*Delivery[T], error) {
 	if h == nil {
 		return nil, nil
 	}
-	a := &arm{request: h.request}
-	span := startWaitSpan(p.ctx, []*arm{a})
+	span := startWaitSpan(p.ctx, []*arm{{request: h.request}})
 	d, err := newDelivery[T](ch.codec, h, data, attempt)
-	return d, span.end(a, nil, err)
+	return d, span.end(nil, nil, err)
 }

@@ -262,9 +262,11 @@ func TestUndecodableJobInBatch(t *testing.T) {
 
 func TestStoppingRequeuesPrefetchedJobs(t *testing.T) {
 	for name, stop := range map[string]func(*testing.T, *client.Client, context.CancelFunc){
-		"context":  func(_ *testing.T, _ *client.Client, cancel context.CancelFunc) { cancel() },
-		"Close":    func(t *testing.T, c *client.Client, _ context.CancelFunc) { testenv.Must(t, c.Close()) },
-		"Shutdown": func(t *testing.T, c *client.Client, _ context.CancelFunc) { _ = c.Shutdown(within(t, time.Millisecond)) },
+		"context": func(_ *testing.T, _ *client.Client, cancel context.CancelFunc) { cancel() },
+		"Close":   func(t *testing.T, c *client.Client, _ context.CancelFunc) { testenv.Must(t, c.Close()) },
+		"Shutdown": func(t *testing.T, c *client.Client, _ context.CancelFunc) {
+			_ = c.Shutdown(within(t, time.Millisecond))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 3, func(t *testing.T, cluster *coordtest.Cluster) {
