@@ -90,6 +90,7 @@ class Prefetched(Grant):
         except KeyError:
             return False
         self.end_work()
+        self.worker = None  # a task's context refers to the job, and only the collector frees a cycle
         return True
 
 
