@@ -130,13 +130,13 @@ func TestComparisonOfOtherValuesFailsQuietly(t *testing.T) {
 			raw.Store("k", json.RawMessage(document))
 			before := logIndex(t, c)
 			wantEqual(t, "swapped "+document, m.CompareAndSwap("k", numbered{1}, numbered{}), false)
-			wantEqual(t, "log entries", logIndex(t, c)-before-1, 2) // logIndex adds one itself
+			wantEqual(t, "log entries", logIndex(t, c)-before, 1)
 		}
 		raw.Store("one", json.RawMessage(`1`))
 		before := logIndex(t, c)
 		wantEqual(t, "swapped raw bytes", client.NewMap[string, string](c, "raw", client.WithCodec(client.Raw())).CompareAndSwap("k", "a", "b"), false)
 		wantEqual(t, "swapped identical bytes", client.NewMap[string, int](c, "m").CompareAndSwap("one", 1, 2), true)
-		wantEqual(t, "log entries", logIndex(t, c)-before-1, 2) // logIndex adds one itself
+		wantEqual(t, "log entries", logIndex(t, c)-before, 2)
 		testenv.Must(t, c.Close())
 		wantEqual(t, "log", log.String(), "")
 	})

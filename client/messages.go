@@ -5,6 +5,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
 )
 
@@ -42,6 +43,8 @@ func attachedFrom(a *coordv1.Attached) clientsession.Attached {
 		ReplacedLast: a.GetReplacedLastSeq(),
 		ReplacedGone: a.GetReplacedGone(),
 		Replaced:     answersFrom(nil, a.GetReplaced()),
+
+		UnloggedReads: a.GetVersion() >= core.VersionOfUnloggedReads,
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/rpc/pool"
 )
@@ -24,6 +25,7 @@ type stallDetector struct {
 	waitingSince time.Duration // 0 if no response is outstanding
 	lastSent     uint64        // sequence number of the last operation sent
 	lastAnswered uint64        // sequence number of the last operation acknowledged
+	reads        int           // unlogged reads without a response
 	reported     bool          // a stall has been reported since the last frame
 }
 
@@ -50,8 +52,12 @@ func (d *stallDetector) frameSent(f clientsession.Frame) {
 	if d.waitingSince == 0 {
 		d.waitingSince = now
 	}
-	if n := len(f.Ops); n > 0 {
-		d.lastSent = max(d.lastSent, f.Ops[n-1].Seq)
+	for i := range f.Ops {
+		if seq := f.Ops[i].Seq; core.Seq(seq) >= core.FirstUnloggedSeq {
+			d.reads++
+		} else {
+			d.lastSent = max(d.lastSent, seq)
+		}
 	}
 	d.reported = false
 	if !d.timerRuns {
@@ -65,10 +71,14 @@ func (d *stallDetector) answersReceived(answers []clientsession.Answer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i := range answers {
-		d.lastAnswered = max(d.lastAnswered, answers[i].Seq)
+		if seq := answers[i].Seq; core.Seq(seq) >= core.FirstUnloggedSeq {
+			d.reads--
+		} else {
+			d.lastAnswered = max(d.lastAnswered, seq)
+		}
 	}
 	d.waitingSince = 0
-	if d.lastSent > d.lastAnswered && !d.reported {
+	if (d.lastSent > d.lastAnswered || d.reads > 0) && !d.reported {
 		d.waitingSince = now
 	}
 }

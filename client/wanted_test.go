@@ -100,7 +100,7 @@ func TestWantedByRedisClient(t *testing.T) {
 	})
 }
 
-// logIndex returns the index of a new log entry.
+// logIndex returns the index of the last log entry.
 func logIndex(tb testing.TB, c *client.Client) uint64 {
 	r, err := coordv1.NewInspectServiceClient(c.Link()).ListObjects(tb.Context(), &coordv1.ListObjectsRequest{Prefix: "none"})
 	if err != nil {

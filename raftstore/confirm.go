@@ -20,7 +20,7 @@ type Confirmer interface {
 // call. Success proves that no newer leader committed an entry before the call. This is the leadership
 // check in Raft's ReadIndex protocol (Ongaro's dissertation, section 6.4).
 //
-// To perform a linearizable read:
+// Use Confirm to validate a read after the fact. Most reads should use [Log.ReadBarrier] instead.
 //
 //  1. Call [Log.Leadership], check that Leading is true, and save Term.
 //  2. Read from the state machine.
@@ -37,12 +37,7 @@ func (l *Log) Confirm(ctx context.Context, term uint64) error {
 	}
 	r, err := l.joinRound(term)
 	if err == nil {
-		select {
-		case <-r.done:
-			err = r.err
-		case <-ctx.Done():
-			err = context.Cause(ctx)
-		}
+		err = r.wait(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("confirm leadership: %w", err)
@@ -50,10 +45,53 @@ func (l *Log) Confirm(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// A round is a single leadership check, shared by the Confirm calls that were waiting when it started.
+// ReadBarrier blocks until this node's state machine reflects every entry that any node had applied when the call
+// began. A read that follows it is linearizable. It works only on the leader, appends no entry if the engine is a
+// [Confirmer], and returns the same errors as [Log.Confirm].
+//
+// Besides confirming the leadership, ReadBarrier waits for the entry in flight. A follower can apply that entry before
+// the leader does, and a client that has seen its effect there must not get an older state from the leader.
+func (l *Log) ReadBarrier(ctx context.Context) error {
+	now, _ := l.Leadership()
+	l.mu.Lock()
+	if l.appending && l.inFlight == nil {
+		l.inFlight = &round{done: make(chan struct{})}
+	}
+	entry := l.inFlight
+	l.mu.Unlock()
+	if err := l.Confirm(ctx, now.Term); err != nil || entry == nil {
+		return err
+	}
+	if err := entry.wait(ctx); err != nil {
+		return fmt.Errorf("await the entry in flight: %w", err)
+	}
+	return nil
+}
+
+// releaseReads passes the outcome of the entry in flight to the ReadBarrier calls that wait for it.
+func (l *Log) releaseReads(cause error) {
+	l.mu.Lock()
+	entry := l.inFlight
+	l.appending, l.inFlight = false, nil
+	l.mu.Unlock()
+	if entry != nil {
+		l.finishRound(entry, cause)
+	}
+}
+
+// A round is a round trip whose result several callers share: a leadership check, or the replication of an entry.
 type round struct {
 	done chan struct{}
 	err  error // set before done is closed
+}
+
+func (r *round) wait(ctx context.Context) error {
+	select {
+	case <-r.done:
+		return r.err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // A roundQueue passes rounds to the goroutine that runs them. Each period of leadership has its own queue.

@@ -141,3 +141,49 @@ func TestConfirmByEntry(t *testing.T) {
 		wantConfirms(t, second, 100, raftstore.ErrNotLeader)
 	})
 }
+
+// startReadBarrier begins a call of ReadBarrier, and lets the engine confirm the leadership.
+func startReadBarrier(ctx context.Context, e confirmingEngine, l *raftstore.Log) chan error {
+	result := make(chan error, 1)
+	go func() { result <- l.ReadBarrier(ctx) }()
+	e.results <- nil
+	return result
+}
+
+// A read waits for the entry that was in flight when it began, but not for later entries.
+func TestReadBarrierAwaitsTheEntryInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, l := startConfirmingLog(t)
+		wantConfirms(t, startReadBarrier(t.Context(), e, l), 1, nil)
+		l.Tick()
+		first := <-e.appends
+		ctx, cancel := context.WithCancel(t.Context())
+		read, canceled := startReadBarrier(t.Context(), e, l), startReadBarrier(ctx, e, l)
+		cancel()
+		wantConfirms(t, canceled, 1, context.Canceled)
+		wantConfirms(t, read, 0, nil)
+		l.Tick()
+		first.commit(2)
+		second := <-e.appends
+		wantConfirms(t, read, 1, nil)
+
+		read = startReadBarrier(t.Context(), e, l)
+		second.fail(raftstore.ErrUnknown) // a follower may have applied it
+		wantConfirms(t, read, 1, raftstore.ErrNotLeader)
+	})
+}
+
+// A new leader serves no read before it has applied its predecessors' entries.
+func TestReadBarrierOfANewLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, l := startConfirmingLog(t)
+		e.state.Set(raftstore.State{Term: 2, Leader: true})
+		barrier := <-e.appends
+		if err := l.ReadBarrier(t.Context()); !errors.Is(err, raftstore.ErrNotLeader) {
+			t.Errorf("ReadBarrier returned %v, want ErrNotLeader", err)
+		}
+		barrier.commit(2)
+		synctest.Wait()
+		wantConfirms(t, startReadBarrier(t.Context(), e, l), 1, nil)
+	})
+}

@@ -42,8 +42,8 @@
 //  6. Every entry carries a format version and a checksum. If a node cannot decode an entry, the node
 //     stops without applying it.
 //  7. [Log.Confirm] relies only on a leadership check that started after the call (confirm.go).
-//     Confirmed reads are therefore linearizable, without being written to the log or depending on a
-//     clock.
+//     A read after [Log.ReadBarrier] is therefore linearizable, without being written to the log or
+//     depending on a clock.
 //
 // # Recovering from a failed entry
 //

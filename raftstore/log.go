@@ -92,6 +92,8 @@ type Log struct {
 
 	rounds      *roundQueue  // serves Confirm; nil when not leading
 	entryWaiter chan<- error // receives the outcome of the next entry; may be nil
+	appending   bool         // an entry is in flight, or has failed and the rounds have not stopped yet
+	inFlight    *round       // the outcome of that entry; nil unless a ReadBarrier waits for it
 }
 
 // A phase determines whether the Log accepts commands.

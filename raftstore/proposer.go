@@ -47,6 +47,7 @@ func (p *proposer) run(ctx context.Context) {
 		}
 		err := p.lead(ctx, state, changed)
 		p.stopLeading(ErrNotLeader)
+		p.log.releaseReads(err)
 		if err != nil && ctx.Err() == nil {
 			p.publish(state, false)
 			p.handOver(ctx, state.Term, err)
@@ -137,7 +138,7 @@ func (p *proposer) fillBatch(atLeast int) bool {
 		l.asleep, l.wakeAt = true, atLeast
 		return false
 	}
-	l.tickRequested, l.asleep = false, false
+	l.tickRequested, l.asleep, l.appending = false, false, true
 	p.entryWaiter, l.entryWaiter = l.entryWaiter, nil
 	p.batch = l.ahead.take(p.batch, 0, p.cfg.MaxEntryBytes)
 	ahead := len(p.batch)
@@ -154,6 +155,9 @@ func (p *proposer) fillBatch(atLeast int) bool {
 func (p *proposer) commitBatch(ctx context.Context, term uint64) (took time.Duration, missed int, err error) {
 	entry, results, err := p.appendEntry(ctx, term)
 	failpoint.Here(failpoint.EntryApplied)
+	if err == nil { // a failed entry may be committed, so it blocks reads until the rounds have stopped
+		p.log.releaseReads(nil)
+	}
 	if p.entryWaiter != nil {
 		p.entryWaiter <- err // buffered, so this never blocks
 	}

@@ -16,6 +16,9 @@ func (s SessionID) String() string { return fmt.Sprintf("%016x", uint64(s)) }
 // A Seq is a call's sequence number within its session, starting at 1 (rule B2).
 type Seq uint64
 
+// FirstUnloggedSeq is the lowest seq of an unlogged read, which is outside its session's sequence (rule B11).
+const FirstUnloggedSeq Seq = 1 << 63
+
 // An ID identifies a call. The same ID refers to the call while it waits and to any hold that it
 // acquires.
 type ID struct {

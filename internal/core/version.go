@@ -75,3 +75,7 @@ const (
 	VersionOfJobWaits     = 12 // a client may exceed its quota of waits by the number of jobs that it holds (rule Q7)
 	VersionOfPrefetch     = 12 // adds Arm.Prefetch, and isolates jobs that may crash their workers (rules E16 and E17)
 )
+
+// VersionOfUnloggedReads is the version from which every node accepts unlogged reads on a stream (rule B11). They do
+// not affect the state machine.
+const VersionOfUnloggedReads = 12

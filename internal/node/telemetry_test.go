@@ -215,10 +215,10 @@ func TestTraces(t *testing.T) {
 	conn := p.dial(t)
 	const traceID, parent = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", "00-"+traceID+"-"+parent+"-01")
-	if _, err := coordv1.NewSessionServiceClient(conn).ListSessions(ctx, &coordv1.ListSessionsRequest{}); err != nil {
+	if _, err := coordv1.NewInspectServiceClient(conn).GetWaitGraph(ctx, &coordv1.GetWaitGraphRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	names := []string{"coord.v1.SessionService/ListSessions", "coord.propose", "coord.commit"}
+	names := []string{"coord.v1.InspectService/GetWaitGraph", "coord.propose", "coord.commit"}
 	collector.Await(func(all []otlp.Span) error {
 		last := parent
 		for _, name := range names {

@@ -57,7 +57,7 @@ func summarizeObjects(ctx context.Context, from *replica.Replica, r *redact.Reda
 	s := &objectSummary{Kinds: make(map[string]*kindCounts), Waits: []longWait{}}
 	list, queues, seen := &machine.List{Max: listMax}, 0, 0
 	for ctx.Err() == nil && seen < summarizedObjects {
-		page := from.List(list)
+		page := from.View(false).ListObjects(list)
 		for i := range page.Objects {
 			o := &page.Objects[i]
 			s.count(o, r)

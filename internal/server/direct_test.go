@@ -139,13 +139,13 @@ func TestJSONAtFollower(t *testing.T) {
 		follower := cluster.nodes[(leader+1)%3]
 		c, a, b := newJSONClient(t, follower.server), newUnaryClient(t, cluster.conns[leader]), newUnaryClient(t, cluster.conns[leader])
 		watch := c.start(watchPath, nil)
-		c.start("/v1/sessions", nil, "Traceparent", traceparent)(200)
+		c.start("/v1/objects:waits", nil, "Traceparent", traceparent)(200)
 		c.lock(a, "1")(200, "token")
 		c.lock(b, "1", "Prefer", "wait=1")(409, "WAITING")
 
-		const list = " coord.v1.SessionService/ListSessions"
+		const graph = " coord.v1.InspectService/GetWaitGraph"
 		to := cluster.nodes[leader].id
-		want := []string{to + " internal coord.propose", to + " server" + list, follower.id + " client" + list, follower.id + " server" + list, "client"}
+		want := []string{to + " internal coord.propose", to + " server" + graph, follower.id + " client" + graph, follower.id + " server" + graph, "client"}
 		if got := spanAncestry(spans.Ended(), "coord.propose"); !slices.Equal(got, want) {
 			t.Errorf("the spans are %q, want %q", got, want)
 		}
@@ -190,7 +190,7 @@ func TestStopCutsOffJSON(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer n.engine.block()()
-		read, begin := c.start("/v1/sessions", nil), time.Now()
+		read, begin := c.start("/v1/objects:waits", nil), time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := n.server.Stop(ctx); err == nil || time.Since(begin) != time.Second {

@@ -23,10 +23,10 @@
 //  1. Every node applies the log, but only the leader serves calls. Followers forward calls to the
 //     leader, and no call is forwarded twice. The exceptions are always served locally: stale reads,
 //     the overview, AwaitLeader, and calls about the node itself, such as Status.
-//  2. The log is the source of truth for sessions and objects. A definitive response comes from an
-//     applied entry, never from the local state of a node that may have lost leadership. The leader
-//     can reject a Redis command based on local state, but must first confirm its leadership with a
-//     quorum.
+//  2. The log is the source of truth for sessions and objects. A definitive response never comes
+//     from the local state of a node that may have lost leadership. The leader serves map reads and
+//     listings from local state (reads.go), and rejects Redis commands based on it, but only after
+//     confirming its leadership with a quorum.
 //  3. Nothing is proposed until the cluster is bootstrapped. Bootstrapping sets the lower bound for
 //     fencing tokens (rule C1).
 //  4. The server never retries a command. Calls are idempotent, so clients can retry them.

@@ -368,10 +368,10 @@ func (c *managedCluster) waitForMembers(want string) {
 	c.t.Fatalf("the members are %q, want %q", c.members(), want)
 }
 
-// wantServing checks that a linearizable read through node i succeeds.
+// wantServing checks that a call through node i is committed.
 func (c *managedCluster) wantServing(i int) {
 	c.t.Helper()
-	if _, err := c.sessions(i).ListSessions(c.t.Context(), &coordv1.ListSessionsRequest{}); err != nil {
+	if _, err := coordv1.NewInspectServiceClient(c.conns[i]).GetWaitGraph(c.t.Context(), &coordv1.GetWaitGraphRequest{}); err != nil {
 		c.t.Errorf("%s does not serve: %v", c.nodes[i].id, err)
 	}
 }

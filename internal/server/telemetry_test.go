@@ -81,7 +81,7 @@ func TestTraceOfForwardedCall(t *testing.T) {
 		leader := c.leader()
 		follower := (leader + 1) % 3
 		ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(t.Context(), "traceparent", traceparent))
-		if _, err := c.sessions(follower).ListSessions(ctx, &coordv1.ListSessionsRequest{}); err != nil {
+		if _, err := coordv1.NewInspectServiceClient(c.conns[follower]).GetWaitGraph(ctx, &coordv1.GetWaitGraphRequest{}); err != nil {
 			t.Fatal(err)
 		}
 		stream, err := c.sessions(follower).Attach(ctx)
@@ -101,13 +101,13 @@ func TestTraceOfForwardedCall(t *testing.T) {
 		fromLeader := func(s sdktrace.ReadOnlySpan) bool { return nodeOfSpan(s) == to }
 		ended := slices.DeleteFunc(spans.Ended(), fromLeader)
 		ended = append(ended, slices.DeleteFunc(spans.Ended(), func(s sdktrace.ReadOnlySpan) bool { return !fromLeader(s) })...) // the leader's last
-		const list, attach = "coord.v1.SessionService/ListSessions", "coord.v1.SessionService/Attach"
-		for _, method := range []string{list, attach} {
+		const graph, attach = "coord.v1.InspectService/GetWaitGraph", "coord.v1.SessionService/Attach"
+		for _, method := range []string{graph, attach} {
 			if got := spanAncestry(ended, method); !slices.Equal(got, chain(method)) {
 				t.Errorf("the spans of %s are %q, want %q", method, got, chain(method))
 			}
 		}
-		want := append([]string{to + " internal coord.commit", to + " internal coord.propose"}, chain(list)...)
+		want := append([]string{to + " internal coord.commit", to + " internal coord.propose"}, chain(graph)...)
 		if got := spanAncestry(ended, "coord.commit"); !slices.Equal(got, want) {
 			t.Errorf("the spans of the commit are %q, want %q", got, want)
 		}

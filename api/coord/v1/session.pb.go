@@ -1596,6 +1596,11 @@ func (x *Ops) GetAcknowledged() []*SeqRange {
 // Op is a call on a session's stream. A new call takes the session's next sequence number (seq), and a
 // retry reuses the original number. Some ops act on an earlier call, for example to release its lock.
 // They specify that call's seq as their target.
+//
+// If Attached.version is at least 12, a LOAD or RANGE can instead use any seq from 2^63 upwards that is
+// not in flight. The leader then answers it without a log entry, after the stream's earlier ops. Such a
+// read is outside the session's sequence: do not acknowledge it or list it in an Attach, and resend it
+// if the stream breaks.
 type Op struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Seq   uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`

@@ -17,6 +17,7 @@ type call struct {
 	endsHold   bool  // if the call succeeds, it also ends that hold
 	relockBody any   // set by StartCondWait: the body to send instead if that hold has ended
 	oneSession bool  // the call must not move to a new session; set by StartInSession
+	unlogged   bool  // the call is sent as an unlogged read if the stream allows that; set by StartRead
 
 	seq    uint64 // seq of the call's op; valid in the sent, held and inDoubt phases
 	endSeq uint64 // seq of the End op; 0 if no End was sent in the current session
@@ -105,6 +106,12 @@ func sortCalls(all []*call) {
 // order in which they were made.
 func (s *Session) Start(class Class, body any) CallID {
 	return s.start(&call{class: class, body: body})
+}
+
+// StartRead is like Start with ClassRead, for a call that the server can answer without a log entry (rule B11). The
+// read takes effect after all earlier calls, but later calls can overtake it.
+func (s *Session) StartRead(body any) CallID {
+	return s.start(&call{class: ClassRead, body: body, unlogged: true})
 }
 
 // StartInSession starts a state-changing call that is valid only in the current session. The call

@@ -38,6 +38,7 @@
 //
 //  1. Ops are numbered consecutively in send order, and a number identifies the same op for the life
 //     of the session. If a call is abandoned before it is resent, a no-op is sent in its place.
+//     Unlogged reads are outside this sequence (rule B11).
 //  2. currentSession.bySeq contains exactly the outstanding calls and the holds. An Attach lists
 //     them, and the server ends all other calls. A hold remains listed while its End is outstanding,
 //     so that the user is still notified of a revocation.
@@ -49,7 +50,7 @@
 //     the same session. Any session opened by the first attempt simply expires.
 //  6. Messages from older streams are ignored.
 //  7. The server keeps the result of a change until the client acknowledges it. Acknowledgements are
-//     piggybacked on frames that carry ops, or sent in their own frame once 1,024 results or 128 KiB of
+//     piggybacked on frames that need a log entry, or sent once 1,024 results or 128 KiB of
 //     data have accumulated. An Attach implicitly acknowledges every result that it does not list.
 //  8. Some calls end a hold as a side effect. After a reconnect, the server may report the end of the
 //     hold before the call's result. The hold is therefore kept until no such call is outstanding.
@@ -120,6 +121,14 @@
 // take effect, all in their original order. A waiting call starts again at the back of its queue,
 // because its position was lost with the session. If a call was waiting on a condition variable, it
 // now waits for the associated lock instead.
+//
+// B11. From state machine version 12, the client sends map reads as unlogged reads. Such a read has a seq of at least
+// core.FirstUnloggedSeq, which only pairs it with its response. The state machine never sees that seq, so an Attach does
+// not list it, and the client resends the read on the next stream.
+//
+// The leader executes the read once it has confirmed its leadership and applied the stream's earlier ops. The read
+// therefore also shows whether an abandoned change took effect. If the map has an idle timeout, the leader proposes the
+// read instead, so that every node restarts the timer.
 //
 // F4. A program can unlock and relock a delegated hold without contacting the cluster. The hold's
 // state is a [Usage], stored in a single atomic word. If the state were split across two words, Unlock

@@ -97,6 +97,8 @@ type Attached struct {
 	ReplacedLast uint64   // the last seq applied in the replaced session
 	ReplacedGone bool     // the cluster has no record of the replaced session
 	Replaced     []Answer // outcomes of the replaced session's wanted ops
+
+	UnloggedReads bool // the stream accepts unlogged reads (rule B11)
 }
 
 // An Op is one numbered message in a frame.

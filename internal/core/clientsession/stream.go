@@ -10,6 +10,8 @@ type stream struct {
 	secret    Secret        // used if this stream opens a new session
 	nextSeq   uint64        // next seq to send on this stream
 	acks      acks
+
+	unloggedReads bool // from Attached
 }
 
 type streamState uint8
@@ -28,6 +30,9 @@ const (
 	minOwnAckBytes = 128 << 10
 )
 
+// firstUnloggedSeq is part of the protocol, and equals core.FirstUnloggedSeq.
+const firstUnloggedSeq uint64 = 1 << 63
+
 // Connect starts a stream and returns the Attach to send as its first frame. The caller must pass a
 // fresh random secret, which is used if the stream opens a new session.
 //
@@ -45,9 +50,13 @@ func (s *Session) Connect(now time.Duration, secret Secret) (a Attach, ok bool) 
 	if s.isOpen() {
 		s.stream.state = streamResuming
 		a.Session, a.Secret = s.current.id, s.current.secret
-		// order-free: wanted.merge sorts the ranges
-		for seq := range s.current.bySeq {
-			wanted = append(wanted, Range{seq, seq})
+		// order-free: wanted.merge sorts the ranges, and nextCall sorts the retries
+		for seq, c := range s.current.bySeq {
+			if seq >= firstUnloggedSeq {
+				s.retry(c) // the cluster has no record of it
+			} else {
+				wanted = append(wanted, Range{seq, seq})
+			}
 		}
 	} else {
 		s.stream.state = streamOpening
@@ -68,14 +77,17 @@ func (s *Session) Connect(now time.Duration, secret Secret) (a Attach, ok bool) 
 // expired.
 func (s *Session) Attached(now time.Duration, epoch uint64, a Attached) (up bool) {
 	now = s.Advance(now)
+	if epoch != s.stream.epoch {
+		return false
+	}
+	s.stream.unloggedReads = a.UnloggedReads
 	switch {
-	case epoch != s.stream.epoch:
 	case s.stream.state == streamOpening && a.Session != 0:
 		s.open(now, a)
 	case s.stream.state == streamResuming && a.Session == s.current.id:
 		s.resume(now, a.Last)
 	}
-	return epoch == s.stream.epoch && s.stream.state == streamUp
+	return s.stream.state == streamUp
 }
 
 // ReplacementRejected handles the server's refusal to replace the lost session, which happens if the client's principal
@@ -205,16 +217,21 @@ func (s *Session) NextFrame(maxOps int) (f Frame, ok bool) {
 		f.Ops = append(f.Ops, s.op(s.stream.nextSeq))
 		s.stream.nextSeq++
 	}
+	logged := len(f.Ops) > 0
 	for len(f.Ops) < maxOps {
 		c := s.nextCall()
 		if c == nil {
 			break
 		}
-		s.assignSeq(c)
-		f.Ops = append(f.Ops, s.op(s.current.lastSeq))
+		seq := s.assignSeq(c)
+		logged = logged || seq < firstUnloggedSeq
+		f.Ops = append(f.Ops, s.op(seq))
 	}
-	if len(f.Ops) == 0 && s.stream.acks.n < minOwnAcks && s.stream.acks.dataBytes < minOwnAckBytes {
-		return Frame{}, false
+	if !logged && s.stream.acks.n < minOwnAcks && s.stream.acks.dataBytes < minOwnAckBytes {
+		if len(f.Ops) == 0 {
+			return Frame{}, false
+		}
+		return f, true // acknowledgements would need a log entry
 	}
 	f.Acks, s.stream.acks = s.stream.acks.seqs.merge(), acks{}
 	return f, true
@@ -273,18 +290,22 @@ func (s *Session) checkHoldOf(c *call) bool {
 	return false
 }
 
-// assignSeq assigns the next sequence number to c. If the user has called End on c, the number belongs
+// assignSeq assigns a sequence number to c, and returns it. If the user has called End on c, the number belongs
 // to the End op and is stored in c.endSeq.
-func (s *Session) assignSeq(c *call) {
-	s.current.lastSeq++
-	seq := s.current.lastSeq
-	s.stream.nextSeq = seq + 1
+func (s *Session) assignSeq(c *call) uint64 {
+	seq := firstUnloggedSeq + uint64(c.id)
+	if !c.unlogged || !s.stream.unloggedReads {
+		s.current.lastSeq++
+		seq = s.current.lastSeq
+		s.stream.nextSeq = seq + 1
+	}
 	s.current.bySeq[seq] = c
 	if c.ending {
 		c.endSeq = seq
-		return
+	} else {
+		c.phase, c.seq = sent, seq
 	}
-	c.phase, c.seq = sent, seq
+	return seq
 }
 
 // op builds the Op for the given seq.

@@ -98,7 +98,7 @@ type List struct {
 	Max    int64       // maximum number of objects
 }
 
-// Read reads a map without a session. Op is a Load or a Range.
+// Read reads a map without a session, and restarts its idle timer if it has one. Op is a Load or a Range.
 type Read struct {
 	On core.Object
 	Op table.Op

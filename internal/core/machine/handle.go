@@ -18,7 +18,7 @@ import (
 type Handle interface {
 	Describe(on core.Object) *Description
 	Traits(on core.Object) core.Properties
-	ListObjects(l *List) ObjectList
+	HasIdleTimeout(on core.Object) bool
 	CheckKeyOp(op *keyop.Op, elapsed int64) KeyCheck
 	Places() []core.SessionID
 	Apply(index uint64, increment int64, commands []Command) ([]any, []Event)
@@ -60,14 +60,16 @@ type Frozen interface {
 }
 
 // A View is a copy of a Machine for queries that might read the entire state. One goroutine may use
-// the View while the machine applies entries. Query results are only displayed, and no log entry
-// depends on them, so they can differ between versions.
+// the View while the machine applies entries. No log entry depends on the results of queries, so they
+// can differ between versions.
 //
 // View is an interface for the same reason as [Handle]. Its methods are documented on type view.
 type View interface {
 	Index() uint64
 	Describe(on core.Object) *Description
 	Traits(on core.Object) core.Properties
+	ListObjects(l *List) ObjectList
+	Read(r *Read) ReadResult
 	Waiters(on core.Object, page Page) WaiterPage
 	CountDeadLetters(in core.Object) map[string]int64
 	DeadLetters(of core.Object, n int) (letters []core.DeadLetter)

@@ -60,6 +60,13 @@ func (m *Machine) stopIdleTimer(on core.Object) {
 	m.updateTimer(on)
 }
 
+// HasIdleTimeout reports whether an object has an idle timeout. Reading such a map restarts its timer, which requires a
+// log entry.
+func (m *Machine) HasIdleTimeout(on core.Object) bool {
+	_, ok := m.idle.Get(on)
+	return ok
+}
+
 // markUsed restarts an object's idle timer, if it has one.
 func (m *Machine) markUsed(on core.Object) {
 	if on.Kind != core.Semaphore && on.Kind != core.Map {

@@ -28,6 +28,18 @@ func (r *Replica) View(running bool) machine.View {
 	return r.machine.View(int64(time.Since(r.applied)))
 }
 
+// CurrentView is like View(true), but returns false if a deadline has passed since the last entry. The state might
+// then contain a session or an object that the next entry will expire.
+func (r *Replica) CurrentView() (_ machine.View, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	elapsed := time.Since(r.applied)
+	if due, ok := r.machine.NextDue(); ok && time.Duration(due-r.machine.Clock()) <= elapsed {
+		return nil, false
+	}
+	return r.machine.View(int64(elapsed)), true
+}
+
 // A RefusedDeadlock is a wait that the cluster rejected because it would have deadlocked.
 type RefusedDeadlock struct {
 	At    time.Time           // when this node applied the entry

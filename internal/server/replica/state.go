@@ -9,6 +9,7 @@ import (
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/raftstore"
+	"coordd.dev/table"
 )
 
 // A State is a summary of the replica after one entry.
@@ -77,13 +78,6 @@ func (r *Replica) Describe(on core.Object) *machine.Description {
 	return r.machine.Describe(on)
 }
 
-// List returns a page of objects from this node's state.
-func (r *Replica) List(l *machine.List) machine.ObjectList {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.machine.ListObjects(l)
-}
-
 // Traits returns an object's stored properties from this node's state.
 func (r *Replica) Traits(on core.Object) core.Properties {
 	r.mu.Lock()
@@ -93,9 +87,19 @@ func (r *Replica) Traits(on core.Object) core.Properties {
 
 // Read reads a map from this node's state.
 func (r *Replica) Read(c *machine.Read) machine.ReadResult {
+	if c.Op.Verb == table.Range {
+		return r.View(false).Read(c) // a scan must not block the log
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machine.Read(c)
+}
+
+// HasIdleTimeout reports whether an object has an idle timeout in this node's state.
+func (r *Replica) HasIdleTimeout(on core.Object) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.machine.HasIdleTimeout(on)
 }
 
 // Ledger returns a copy of the clients' usage and quotas.

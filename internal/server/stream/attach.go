@@ -97,12 +97,13 @@ func (s *Server) Attach(ss grpc.BidiStreamingServer[coordv1.AttachRequest, coord
 // An attachment is a stream that is being served.
 type attachment struct {
 	*stream
-	server  *Server
-	grpc    grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse]
-	part    *multistream.Stream // nil unless the stream is multiplexed
-	window  byteWindow          // bytes proposed but not yet applied
-	reasons reasons
-	filter  waiterFilter
+	server   *Server
+	grpc     grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse]
+	part     *multistream.Stream // nil unless the stream is multiplexed
+	window   byteWindow          // bytes proposed but not yet applied
+	commands commandCounter
+	reasons  reasons
+	filter   waiterFilter
 
 	renewing atomic.Bool // a renewal is waiting to be committed
 
@@ -313,7 +314,7 @@ func (a *attachment) attach() error {
 	if attach.Session != 0 || attach.Replaces != 0 {
 		urgency = raftstore.Urgent
 	}
-	a.submit(attach, urgency, capacity.Reservation{}, func(index uint64) { a.recordOpening(attach, index) })
+	a.submit(attach, urgency, capacity.Reservation{}, func(index uint64, _ any) { a.recordOpening(attach, index) })
 	select {
 	case <-a.bound:
 		return nil
@@ -341,7 +342,7 @@ func (a *attachment) register(key attachKey) error {
 	return nil
 }
 
-// readFrame proposes one frame.
+// readFrame proposes one frame, and starts the unlogged reads in it.
 func (a *attachment) readFrame() error {
 	if !a.window.await(a.grpc.Context(), a.over, maxBytesInLog) {
 		return errStreamEnded
@@ -364,10 +365,17 @@ func (a *attachment) readFrame() error {
 	if err != nil {
 		return err
 	}
+	reads := takeReads(frame)
+	if reads != nil && len(frame.Ops) == 0 && len(frame.Acked) == 0 {
+		frame = nil
+	}
 	for frame != nil {
 		rest := frame.Split()
 		a.submitFrame(frame)
 		frame = rest
+	}
+	if reads != nil {
+		a.startReads(reads)
 	}
 	return nil
 }
@@ -386,9 +394,9 @@ func (a *attachment) submitFrame(frame *machine.Frame) {
 		a.admission.LimitGrowth(&room, frame.Session, "", &frame.Ops[i])
 	}
 	a.server.cfg.Renewals.Flush()
-	applied := func(uint64) {}
+	applied := func(uint64, any) {}
 	if len(allowed) > 0 {
-		applied = func(index uint64) {
+		applied = func(index uint64, _ any) {
 			a.admission.RecordAllowed(a.caller, coordv1.SessionService_Attach_FullMethodName, allowed, "", index)
 		}
 	}
@@ -416,12 +424,12 @@ func (a *attachment) recordOpening(attach *machine.Attach, index uint64) {
 	}
 }
 
-// submit proposes a command. On success, it calls the callback with the log index. On failure, it
-// closes the stream. Either way, it releases the reservation.
+// submit proposes a command. On success, it calls the callback with the log index and the result. On failure,
+// it closes the stream. Either way, it releases the reservation.
 //
 // To save memory, the callback must not keep a reference to the command. Many commands can be queued
 // at once, and the log needs only their encoded form.
-func (a *attachment) submit(c machine.Command, u raftstore.Urgency, room capacity.Reservation, applied func(index uint64)) {
+func (a *attachment) submit(c machine.Command, u raftstore.Urgency, room capacity.Reservation, applied func(index uint64, result any)) {
 	data := machine.AppendCommand(make([]byte, 0, protocol.CommandSize(c)), c)
 	if err := a.admission.AdmitProposal(a.caller, "stream", len(data), u == raftstore.Urgent); err != nil {
 		a.admission.ReleaseGrowth(room)
@@ -429,15 +437,17 @@ func (a *attachment) submit(c machine.Command, u raftstore.Urgency, room capacit
 		return
 	}
 	a.window.used.Add(int64(len(data)))
-	a.server.cfg.Log.SubmitWeighted(data, machine.Weight(c), a.source(c), u, func(index uint64, _ any, err error) {
-		a.window.release(len(data))
+	a.commands.proposed++
+	a.server.cfg.Log.SubmitWeighted(data, machine.Weight(c), a.source(c), u, func(index uint64, result any, err error) {
+		defer a.commands.end() // after a failure has cut the stream
+		defer a.window.release(len(data))
 		a.admission.ProposalEnded(a.caller, len(data))
 		a.admission.ReleaseGrowth(room)
 		if err != nil {
 			a.proposalFailed(err)
 			return
 		}
-		applied(index)
+		applied(index, result)
 	}, replica.TraceContexts(c)...)
 }
 

@@ -23,5 +23,7 @@
 //  5. Dispatch never blocks on a client. If a client reads too slowly, the server closes its stream.
 //     The client receives the missed outcomes when it reattaches.
 //
+// Unlogged reads bypass the log, and add their outcomes to the outbox directly (reads.go).
+//
 // All decisions about sessions are made by the state machine, not by this package.
 package stream

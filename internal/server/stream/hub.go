@@ -172,6 +172,22 @@ func (h *Hub) Dispatch(events []machine.Event) {
 		h.deliver(events[:run])
 		events = events[run:]
 	}
+	h.wakeTouched()
+}
+
+// answer delivers outcomes that do not come from the log. It returns false if st has ended or has been replaced.
+func (h *Hub) answer(st *stream, events []machine.Event) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.bound[st.session] != st {
+		return false
+	}
+	h.push(st, events)
+	h.wakeTouched()
+	return true
+}
+
+func (h *Hub) wakeTouched() {
 	for _, st := range h.touched {
 		st.wake()
 	}

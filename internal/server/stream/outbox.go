@@ -2,6 +2,7 @@ package stream
 
 import (
 	"cmp"
+	"context"
 	"sync"
 	"sync/atomic"
 
@@ -49,7 +50,9 @@ type outbox struct {
 	wakePart func()
 	// over is closed when the stream is cut.
 	over chan struct{}
-	all  *backlog // shared by all of the node's streams
+	// large has an element for each call of awaitRoom since the last drain.
+	large chan struct{}
+	all   *backlog // shared by all of the node's streams
 
 	mu       sync.Mutex
 	attached *machine.Event  // sent before the queue
@@ -62,7 +65,7 @@ type outbox struct {
 }
 
 func newOutbox(all *backlog) *outbox {
-	return &outbox{ready: make(chan struct{}, 1), over: make(chan struct{}), all: all}
+	return &outbox{ready: make(chan struct{}, 1), over: make(chan struct{}), large: make(chan struct{}, 4), all: all}
 }
 
 // count updates the size of the outbox. The caller must hold mu.
@@ -120,6 +123,17 @@ func (o *outbox) push(events []machine.Event, streams int) bool {
 	return o.bytes-o.slots <= maxOutboxBytes && !o.all.over(o.bytes+o.sending, streams)
 }
 
+// awaitRoom blocks while the outbox has several large outcomes. Call it before pushing another. It returns false if ctx
+// is cancelled first.
+func (o *outbox) awaitRoom(ctx context.Context) bool {
+	select {
+	case o.large <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
 // cut closes the stream after the remaining messages have been sent. The handler then calls the given
 // function and returns the resulting error. A nil error means that the stream ended normally.
 // Subsequent calls to cut have no effect.
@@ -163,6 +177,9 @@ func (o *outbox) drain(spare []protocol.Outcome) contents {
 	out := contents{attached: o.attached, renewal: o.renewal, outcomes: o.queue, end: o.end}
 	o.attached, o.renewal, o.queue, o.slots = nil, 0, spare[:0], 0
 	o.count(0, o.bytes) // the handler has sent the previous batch
+	for range len(o.large) {
+		<-o.large // never blocks, because only the handler receives
+	}
 	return out
 }
 
