@@ -6,7 +6,18 @@ func confirmBugs() []bug {
 		rounds, hraft, etcdlog = "raftstore/confirm.go", "raftstore/hraft/confirm.go", "raftstore/etcdlog/confirm.go"
 		onRaft, onEtcd         = "raftstore/hraft ", "raftstore/etcdlog "
 	)
+	unconfirmed := []edit{{rounds, "	now, _ := l.Leadership()\n", "	now, _ := l.Leadership()\n	if now.Leading {\n		return nil\n	}\n"}}
+	const staleRead, onMaps = "a stale read from a deposed leader", clusterSimulation + " only=map engine="
 	return []bug{
+		{"stale-read-raft", staleRead, onMaps + "raft", unconfirmed},
+		{"stale-read-embedded", staleRead, onMaps + "etcd", unconfirmed},
+		{"stale-read-external", staleRead, onMaps + "etcd-external", unconfirmed},
+		{"read-behind-follower", "a read does not wait for the entry in flight", "raftstore TestReadBarrierAwaitsTheEntryInFlight", []edit{{
+			rounds, "err != nil || entry == nil {", "err != nil || entry == nil || now.Leading {",
+		}}},
+		{"read-overtakes", "a read overtakes an earlier op of its stream", "internal/server TestUnloggedReadFollowsEarlierOps", []edit{{
+			"internal/server/stream/reads.go", "a.commands.await(ctx, earlier)", "a.commands.await(ctx, min(earlier, 0))",
+		}}},
 		{"confirm-joins", "a call joins the round that is in flight", onRaft + "TestConformanceInMemory", []edit{{
 			rounds, "			r := l.takeRound(q)\n			l.finishRound(r, l.askEngine(ctx, q.term))\n",
 			"			err := l.askEngine(ctx, q.term)\n			l.finishRound(l.takeRound(q), err)\n",

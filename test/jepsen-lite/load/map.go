@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"coordd.dev/client"
@@ -30,12 +31,18 @@ const (
 //	cas, cad               Key; Old is the expected value; Found if it was there (compare and swap or delete)
 //	clear                  no other fields
 //	range                  Entries with their revisions
+//	listed                 Key; Found if a listing shows an entry in a map that has no other key
 func mapWorkload() Workload {
 	return Workload{
 		Name: "map", Threads: 3,
-		About: "Workers read and change a few keys of a map, with all its methods. Each key must be linearizable, acknowledged changes " +
+		About: "Workers read and change a few keys of a map, with all its methods. They also read and list the maps at random nodes, " +
+			"with JSON. Each key must be linearizable, acknowledged changes " +
 			"must be there in the end, and a stale read must return the value of the revision that it reports.",
 		Run: func(ctx context.Context, w *Worker) {
+			reader := w.fork()
+			var reading sync.WaitGroup
+			defer reading.Wait()
+			reading.Go(func() { readMapsAtAnyNode(ctx, reader) })
 			m := &mapUser{Worker: w}
 			w.repeat(ctx, m.step)
 		},
@@ -65,6 +72,12 @@ type mapUser struct {
 
 func (m *mapUser) object() string { return fmt.Sprintf("map/%d", m.number) }
 
+// A listing shows only the number of a map's entries. Each period therefore has a second map, whose only key is
+// listedKey.
+const listedKey = "listed"
+
+func (m *mapUser) listedObject() string { return m.object() + "/listed" }
+
 func (m *mapUser) handle() *client.Map[string, string] {
 	return client.NewMap[string, string](m.Client, m.object())
 }
@@ -79,7 +92,10 @@ func (m *mapUser) step(ctx context.Context) {
 	defer cancel()
 	h := m.handle()
 	o := history.Op{Object: m.object(), Key: m.randomKey(6)}
-	switch n := m.Rand.IntN(40); {
+	switch n := m.Rand.IntN(44); {
+	case n >= 40:
+		o.Object, o.Key = m.listedObject(), listedKey
+		m.change(ctx, client.NewMap[string, string](m.Client, o.Object), o, 4+m.Rand.IntN(4)) // a store or a delete
 	case n < 20:
 		m.change(ctx, h, o, n)
 	case n < 24:

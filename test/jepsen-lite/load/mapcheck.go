@@ -67,6 +67,12 @@ func keyStepOf(o *history.Op) keyStep {
 	switch o.Verb {
 	case "load":
 		s.before = o.Value
+	case "listed":
+		if o.Found {
+			s.notBefore = ""
+		} else {
+			s.before = ""
+		}
 	case "store":
 		s.after = string(o.ID)
 	case "delete", "clear":
@@ -128,7 +134,7 @@ func checkMaps(ops []*history.Op) []Verdict {
 		}
 		linearizable.count("maps", 1)
 	}
-	return withCoverage("map", ops, []Verdict{linearizable, stale}, "changes", "stale reads of a value")
+	return withCoverage("map", ops, []Verdict{linearizable, stale}, "changes", "listings of an entry", "stale reads of a value")
 }
 
 // keyHistories splits the history of a map by key. A clear or a range counts as an operation on each key.
@@ -207,6 +213,9 @@ func (k *keyHistory) checkLinearizable(v *Verdict) {
 		case o.Outcome == history.OK:
 			if s.after != anyValue {
 				v.count("changes", 1)
+			}
+			if o.Verb == "listed" && o.Found {
+				v.count("listings of an entry", 1)
 			}
 			certain = append(certain, op)
 		case s.after == anyValue: // a read without a result

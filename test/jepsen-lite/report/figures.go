@@ -155,7 +155,7 @@ func faultTotals(faults []FaultStats) (made, kinds, notMade int) {
 	return made, kinds, notMade
 }
 
-// successes returns, in order, when operations succeeded that need a majority of the nodes.
+// successes returns, in order, when operations succeeded that need a commit.
 func (r *Run) successes() []int64 {
 	var times []int64
 	for _, o := range r.Operations {
@@ -164,6 +164,7 @@ func (r *Run) successes() []int64 {
 		}
 		switch o.Verb {
 		case "stale", "watch", "observe": // one node answers these from its own state
+		case "load", "range", "listed": // these succeed even if the cluster cannot commit
 		case "read", "write", "run": // the register's server does these, or the function of a once
 		case "own", "quit": // the function of a shard also ends with the lease
 		case "reserve", "dokept": // these may end after a sleep, or with a result that the client remembers
