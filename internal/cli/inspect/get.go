@@ -8,6 +8,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -17,9 +18,9 @@ import (
 	"coordd.dev/internal/display"
 )
 
-// pageSize is the number of objects to fetch per call. coordctl keeps only one page in memory, however
+// pageSize is the number of objects to fetch per call. coordctl keeps only two pages in memory, however
 // long the list is.
-const pageSize = 500
+const pageSize = 1_000
 
 func getCommand(a *app.App) *cobra.Command {
 	var watch, graph bool
@@ -156,8 +157,10 @@ func (g *getter) printJSON(ctx context.Context) error {
 	return g.PrintText("\n  ],\n  \"index\": \"" + strconv.FormatUint(index, 10) + "\"\n}\n")
 }
 
-// eachPage calls the callback for every page of the list, one kind at a time.
+// eachPage calls the callback for every page of the list, one kind at a time. It fetches the next page meanwhile.
 func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectSummary, index uint64) error) error {
+	var printing sync.WaitGroup
+	var printErr error
 	for _, t := range g.resources {
 		req := &coordv1.ListObjectsRequest{Kind: t.Kind, Prefix: g.names.Text, PageSize: pageSize}
 		if !g.names.Prefix {
@@ -165,6 +168,9 @@ func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectS
 		}
 		for {
 			page, err := g.nodes.ListObjects(ctx, g.action, req)
+			if printing.Wait(); printErr != nil {
+				return printErr
+			}
 			if maySkip(t, g.resources, err) {
 				break
 			}
@@ -175,15 +181,14 @@ func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectS
 			if !g.names.Prefix && len(objects) > 0 && objects[0].GetName() != g.names.Text {
 				objects = nil
 			}
-			if err := each(objects, page.GetIndex()); err != nil {
-				return err
-			}
+			printing.Go(func() { printErr = each(objects, page.GetIndex()) })
 			if req.PageToken = page.GetNextPageToken(); req.PageToken == "" || !g.names.Prefix {
 				break
 			}
 		}
 	}
-	return nil
+	printing.Wait()
+	return printErr
 }
 
 // notFoundFailure returns the failure to report when no object has the given name. It suggests similar
@@ -294,10 +299,11 @@ func (t *objectTable) addHeader() {
 // addCells adds a row, keeping only the columns that this table shows. The wide argument holds the extra cells for
 // "-o wide".
 func (t *objectTable) addCells(kind, name, holder, held, waiting, permits, content string, wide []string) {
-	cells := []string{name, holder, held, waiting}
+	cells := make([]string, 0, 7)
 	if t.showKinds {
-		cells = append([]string{kind}, cells...)
+		cells = append(cells, kind)
 	}
+	cells = append(cells, name, holder, held, waiting)
 	if t.showPermits {
 		cells = append(cells, permits)
 	}

@@ -255,7 +255,7 @@ func (m *Machine) ListObjects(l *List) ObjectList {
 			from = after
 		}
 		for {
-			on, ok := m.firstObject(from)
+			on, ok := m.firstObjectIn(from, m.objects(kind))
 			if !ok || on.Kind != kind || !strings.HasPrefix(on.Name, l.Prefix) {
 				break
 			}
@@ -276,12 +276,17 @@ func (m *Machine) ListObjects(l *List) ObjectList {
 
 // firstObject returns the first object of any kind that sorts at or after from.
 func (m *Machine) firstObject(from core.Object) (on core.Object, ok bool) {
+	return m.firstObjectIn(from, m.objectTables()...)
+}
+
+// firstObjectIn is like firstObject, but considers only the given tables and the wait queues.
+func (m *Machine) firstObjectIn(from core.Object, tables ...objectTable) (on core.Object, ok bool) {
 	least := func(o core.Object, found bool) {
 		if found && (!ok || o.Compare(on) < 0) {
 			on, ok = o, true
 		}
 	}
-	for _, r := range m.objectTables() {
+	for _, r := range tables {
 		least(r.First(from))
 	}
 	least(m.queues.NextObject(from))
@@ -289,15 +294,21 @@ func (m *Machine) firstObject(from core.Object) (on core.Object, ok bool) {
 }
 
 func (m *Machine) summarize(on core.Object) Summary {
-	d := m.describe(on, 1, 0)
-	s := Summary{On: on, Waiting: d.Waiting, Stored: d.Stored, Properties: d.Properties}
-	if len(d.Holders) > 0 {
-		s.Holder = &d.Holders[0]
-	}
-	for range m.objects(on.Kind).Holders(on) {
-		if s.Holders++; s.Holders == maxParties {
+	s, objects := Summary{On: on, Waiting: m.queues.NumArmsOn(on)}, m.objects(on.Kind)
+	holders := int64(0)
+	for range objects.Holders(on) {
+		if holders++; holders == maxParties {
 			break
 		}
+	}
+	if holders == 0 && on.Kind != core.Limiter { // most objects of a long list, which need no description
+		s.Properties, s.Stored = objects.Traits(on)
+		return s
+	}
+	d := m.describe(on, 1, 0)
+	s.Holders, s.Properties, s.Stored = holders, d.Properties, d.Stored
+	if len(d.Holders) > 0 {
+		s.Holder = &d.Holders[0]
 	}
 	return s
 }
