@@ -21,6 +21,7 @@ type Config struct {
 
 	// Stream provides the connections between nodes. Using it enables fast failover: if the leader's
 	// process exits, the other nodes notice immediately and elect a new leader within milliseconds.
+	// The same holds after all nodes have restarted.
 	// If Stream implements raft.ServerAddressProvider, that chooses what is dialed for each member's RPCs.
 	// The Engine closes Stream, even if Open fails.
 	Stream raft.StreamLayer

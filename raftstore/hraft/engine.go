@@ -127,6 +127,9 @@ func Open(cfg Config) (*Engine, error) {
 	if cfg.Stream != nil {
 		e.background.Go(func() { e.replaceDeadLeaders(ctx) })
 	}
+	if cfg.Stream != nil && e.raft.CurrentTerm() > 1 { // this node has seen an election before
+		e.background.Go(func() { e.electAfterColdStart(ctx) })
+	}
 	return e, nil
 }
 

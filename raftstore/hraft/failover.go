@@ -151,7 +151,12 @@ func (e *Engine) campaignAgainst(ctx context.Context, dead deadLeader) {
 
 // countConsents asks the other voters for consent, and returns how many give it. A voter consents if it knows that
 // the leader's process has exited, and if this node has every entry in the voter's log.
-func (e *Engine) countConsents(dead deadLeader, others []raft.Server) (n int) {
+func (e *Engine) countConsents(dead deadLeader, others []raft.Server) int {
+	return e.countPreVotes(raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(dead.id)}, 0, others)
+}
+
+// countPreVotes sends a pre-vote request outside an election, and returns how many voters grant it within probeTimeout.
+func (e *Engine) countPreVotes(from raft.RPCHeader, term uint64, others []raft.Server) (n int) {
 	var last raft.Log
 	if e.log.GetLog(e.raft.LastIndex(), &last) != nil {
 		return 0 // the last entry is only in a snapshot, so this node has been idle or behind
@@ -160,10 +165,9 @@ func (e *Engine) countConsents(dead deadLeader, others []raft.Server) (n int) {
 	for _, s := range others {
 		e.background.Go(func() { // exits within rpcTimeout
 			var r raft.RequestPreVoteResponse
-			err := e.transport.RequestPreVote(s.ID, s.Address, &raft.RequestPreVoteRequest{
-				RPCHeader:    raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(dead.id)},
-				LastLogIndex: last.Index, LastLogTerm: last.Term,
-			}, &r)
+			request := &raft.RequestPreVoteRequest{RPCHeader: from, Term: term, LastLogIndex: last.Index, LastLogTerm: last.Term}
+			// Bypass checkedTransport, which would take this for the pre-vote of raft's own election (fault 20).
+			err := skipDeadConns(func() error { return e.transport.WithPreVote.RequestPreVote(s.ID, s.Address, request, &r) })
 			answers <- err == nil && r.Granted
 		})
 	}

@@ -140,3 +140,46 @@ func TestOldAlarmDoesNotCount(t *testing.T) {
 		appendAs(t, c.engines[leader], before.Term)
 	})
 }
+
+// After all nodes have restarted, one of them leads long before the heartbeat timeout.
+func TestColdStart(t *testing.T) {
+	for _, nodes := range []int{1, 3, 5} {
+		withCluster(t, nodes, func(t *testing.T, c *memCluster, _ int, _ raftstore.State) {
+			c.tune = func(_ int, cfg *hraft.Config) { cfg.HeartbeatTimeout, cfg.ElectionTimeout = time.Minute, time.Minute }
+			for i := range nodes {
+				c.Kill(i)
+			}
+			for i := range nodes {
+				time.Sleep(time.Second)
+				if _, err := c.Start(i, noopMachine{}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			began := time.Now()
+			leader := c.engines[awaitLeader(c.engines)]
+			if d := time.Since(began); d > 200*time.Millisecond {
+				t.Errorf("one of %d nodes leads only after %v", nodes, d)
+			}
+			state, _ := leader.State()
+			appendAs(t, leader, state.Term)
+		})
+	}
+}
+
+// A restarted node does not disturb a leader that it has not heard from yet.
+func TestRestartKeepsTheLeader(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *memCluster, leader int, before raftstore.State) {
+		follower := (leader + 1) % 3
+		c.Kill(follower)
+		c.network.Cut(host(leader), host(follower))
+		if _, err := c.Start(follower, noopMachine{}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		for i, e := range c.engines {
+			if state, _ := e.State(); state.Term != before.Term || state.Leader != (i == leader) {
+				t.Errorf("node %d is in the state %+v, after %+v", i, state, before)
+			}
+		}
+	})
+}

@@ -125,6 +125,17 @@ func (a *adaptiveTimeouts) backOff(d time.Duration) {
 	}
 }
 
+// checkHeartbeatNow makes a follower start an election unless it has had contact within the heartbeat timeout. raft
+// checks that whenever the timeout decreases.
+func (a *adaptiveTimeouts) checkHeartbeatNow() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.raft != nil {
+		raftTimeouts{a.applied.heartbeat + 1, a.applied.election + 1}.apply(a.raft)
+		a.applied.apply(a.raft)
+	}
+}
+
 func (a *adaptiveTimeouts) isBackingOff() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
