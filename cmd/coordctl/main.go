@@ -16,11 +16,13 @@ import (
 	"coordd.dev/internal/cli/inspect"
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/cli/run"
+	"coordd.dev/internal/rpc/buffers"
 )
 
 func main() {
 	process.RunHelper()
 	setVersion()
+	buffers.UseSmall()
 	stopReaping := process.ReapOrphans()
 	a := &app.App{Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(), Version: version}
 	ctx, exit := app.WithExit(context.Background())

@@ -19,6 +19,7 @@ import (
 	"coordd.dev/internal/node"
 	"coordd.dev/internal/platform/failpoint"
 	"coordd.dev/internal/platform/logqueue"
+	"coordd.dev/internal/rpc/buffers"
 	"coordd.dev/internal/rpc/rpcerror"
 )
 
@@ -36,7 +37,7 @@ func main() {
 	setVersion()
 	// By default, a panic exits with the same code as exitUsage, so a service manager would not restart the node.
 	debug.SetTraceback("crash")
-	node.UseSmallBuffers()
+	buffers.UseSmall()
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	environ, err := failpoint.Configure(os.Environ())

@@ -9,8 +9,6 @@ import (
 	"runtime/metrics"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
-	"google.golang.org/grpc/experimental"
-	"google.golang.org/grpc/mem"
 
 	"coordd.dev/internal/server/capacity"
 )
@@ -38,17 +36,6 @@ func ManageMemory() (budget MemoryBudget, stop func()) {
 		stopPacing()
 		debug.SetMemoryLimit(fromEnv)
 	}
-}
-
-// UseSmallBuffers replaces gRPC's buffer pool, which rounds every message over 32 KiB up to 1 MiB. With
-// that pool, sending one large value to a thousand watches takes a gigabyte. Call UseSmallBuffers before
-// the process uses gRPC.
-func UseSmallBuffers() {
-	sizes := []int{256}
-	for _, kib := range []int{2, 4, 8, 16, 24, 32, 40, 48, 56, 64, 72, 128, 256, 512, 1024} { // small steps up to core.MaxValue
-		sizes = append(sizes, kib<<10)
-	}
-	experimental.SetDefaultBufferPool(mem.NewTieredBufferPool(sizes...))
 }
 
 // lower returns the lower of b and the limit of a source. It ignores a source that has no limit or is unreadable.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync"
@@ -159,6 +160,7 @@ func (g *getter) printJSON(ctx context.Context) error {
 
 // eachPage calls the callback for every page of the list, one kind at a time. It fetches the next page meanwhile.
 func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectSummary, index uint64) error) error {
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the heap is tiny, so the default would collect after every page
 	var printing sync.WaitGroup
 	var printErr error
 	for _, t := range g.resources {
