@@ -4,6 +4,7 @@
 //   - TestFaults, TestLeaderFails, TestStopDuringFailover, TestBulkSend, TestTLS, TestIntermediateCA and
 //     TestCertificateExpires run a client against real coordd processes.
 //   - TestLoss checks what a loss, a shutdown and a close do to running work, for every way to acquire an object.
+//   - TestBlockedJobHoldsUpNoOthers, TestKilledWorkersLoseNoJob and TestJobThatKillsItsWorkers check prefetching.
 //   - TestRandomFaults runs all clients together under random network faults.
 //   - TestOneLock and TestOneQueue run the Go client together with all other clients while leaders are killed.
 //   - TestRestoredCluster replaces a client's cluster with one restored from a backup.
@@ -33,8 +34,9 @@
 //	get       name, timeout                                 held, with token and value: a queue delivery
 //	put       name, value, timeout                          ok
 //	send_all  name, values, timeout                         ok, with sent; a failure has sent and unknown
-//	work      name, concurrency                             ok, once a worker without a grace period has returned
+//	work      name, concurrency, report, block, die         ok, once a worker without a grace period has returned
 //	stop                                                    none; stops the worker with the same id
+//	load      name, key                                     ok, with value: an entry of a map
 //	count     name, file                                    ok, with token and value: increments the number in the
 //	                                                        file under the lock and returns the new value
 //	check     hold: the id of the command that got it       ok, or lost
@@ -53,7 +55,8 @@
 //
 // A worker's job succeeds unless it has one of three values. "fail" throws an error whose text resembles that of a
 // full cluster. "lock" acquires the lock with the queue's name, and wraps any error in another one. "wait" reports
-// "running" and returns after a notice.
+// "running" and returns after a notice. If report is set, each job first reports "ran", with its token and value. The
+// job whose value equals block then blocks its thread or event loop, and the one that equals die kills the process.
 //
 // A failed command reports one of the following results, with the error text in the "message" field:
 //
@@ -96,7 +99,8 @@
 // # Random faults
 //
 // TestRandomFaults runs all clients with their default settings against three nodes. Each client makes 24 concurrent
-// calls on shared locks, semaphores, elections and queues. An acquisition and its release count as one call.
+// calls on shared locks, semaphores, elections and queues. An acquisition and its release count as one call. It also
+// runs a worker that prefetches, and reads a map.
 //
 //	go test ./test/clients -v -timeout 0 -run RandomFaults -args -full -calls 100000 -seed 0
 //	go test ./test/clients -v -timeout 0 -run RandomPlanted -args -planted
@@ -109,6 +113,7 @@
 //   - No semaphore has more valid holds than permits.
 //   - An element that was reported as sent is delivered until it is acknowledged, and never afterwards.
 //   - A failed send or acknowledgement has no effect, unless its outcome was reported as unknown.
+//   - A read returns the latest write.
 //   - Every call returns. A client makes progress while one node is silent, and after the faults.
 //   - No session has more than one hold or waiter, and a client that is idle but still open ends up without sessions.
 //   - A closed client has no connections. From 10,000 calls, an idle client must also get down to one per node.

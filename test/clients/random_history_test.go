@@ -53,7 +53,8 @@ type sendRecord struct {
 
 // A history records what all clients have reported.
 type history struct {
-	lastElement atomic.Int64 // elements are unique across all queues
+	lastElement atomic.Int64  // elements are unique across all queues
+	queues      inbox[string] // those that may contain elements
 	holds       inbox[holdRecord]
 	sends       inbox[sendRecord]
 }

@@ -40,7 +40,7 @@ type outage struct {
 // A network connects one client to all nodes, and injects random faults.
 type network struct {
 	proxies []*proxy
-	outages tally[string] // those that began, by name
+	events  tally[string] // the outages that began, by name, and the acknowledgements of batches
 
 	mu       sync.Mutex
 	random   *rand.Rand
@@ -71,13 +71,16 @@ func (n *network) endpoints() string {
 func (n *network) judge(p *proxy, m message) verdict {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if strings.HasSuffix(m.path, ":acknowledge") && bytes.Contains(m.body, []byte(`"indexes"`)) {
+		n.events.add("batch acknowledged")
+	}
 	switch o := n.outage; {
 	case n.healed:
 		return pass
 	case o == nil:
 	case o.origin == nil && bytes.Contains(m.body, []byte(o.trigger)):
 		o.origin = p
-		n.outages.add(o.name)
+		n.events.add(o.name)
 		return dropResponse
 	case o.origin == p, o.origin != nil && o.allNodes:
 		return o.verdict
@@ -123,7 +126,7 @@ func (n *network) heal() {
 // faults returns how often each kind of fault has occurred.
 func (n *network) faults() map[string]int {
 	counts := map[string]int{}
-	maps.Copy(counts, n.outages.all())
+	maps.Copy(counts, n.events.all())
 	for _, p := range n.proxies {
 		for v, count := range p.applied.all() {
 			counts[string(v)] += count

@@ -28,7 +28,7 @@ const (
 var requiredEvents = []string{
 	"silent node", "partition", "session sampled",
 	"lock held", "acquire held", "campaign held", "put ok", "send_all ok", "ack ok", "check ok",
-	"check lost", "put unknown", "put unavailable",
+	"load ok", "batch acknowledged", "check lost", "put unknown", "put unavailable",
 }
 
 // All clients compete for the same objects while their networks fail at random. See "Random faults" in doc.go.
@@ -45,16 +45,16 @@ func runRandom(t *testing.T, languages []language) error {
 	random, cluster := rand.New(rand.NewPCG(seed, 0)), daemons.StartForTest(t, 3)
 	rival := dial(t.Context(), t, cluster)
 	var h history
-	var queues []string
 	for i := range objectsPerKind {
-		queues = append(queues, sharedName(i))
+		h.queues.add(sharedName(i))
 	}
 	clients, ctx := errgroup.WithContext(t.Context())
 	var subjects []*subject
 	for _, l := range languages {
 		n := startNetwork(t, cluster, fork(random))
 		s := &subject{driver: l.connect(ctx, t, n.endpoints(), object{"name": l.name}), network: n, history: &h}
-		subjects, queues = append(subjects, s), append(queues, s.privateName())
+		subjects = append(subjects, s)
+		h.queues.add(s.privateName())
 	}
 	for _, s := range subjects {
 		random := fork(random)
@@ -68,7 +68,7 @@ func runRandom(t *testing.T, languages []language) error {
 		return errors.Join(err, checkHolds(h.holds.all()))
 	}
 	var remaining []int // no delayed request can add to them, because all sessions have ended
-	for _, name := range queues {
+	for _, name := range h.queues.all() {
 		remaining = append(remaining, drain(testContext(t), t, rival, name)...)
 	}
 	err = errors.Join(checkHolds(h.holds.all()), checkElements(h.sends.all(), h.holds.all(), remaining))
@@ -102,6 +102,13 @@ func (s *subject) run(random *rand.Rand, rival *client.Client, calls int) error 
 			return err
 		})
 	}
+	forWorker := fork(random)
+	group.Go(func() (err error) {
+		for n := 1; err == nil && ctx.Err() == nil; n++ {
+			err = errors.Join(s.readOwnWrite(rival, n), s.workOnBatches(forWorker, n))
+		}
+		return err
+	})
 	group.Go(func() error { return s.watchSessions(ctx) })
 	group.Go(func() error {
 		defer s.network.heal()

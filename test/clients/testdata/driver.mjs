@@ -73,11 +73,17 @@ const commands = {
   work(command) {
     const { id, name, concurrency } = command;
     stops.set(id, new AbortController());
-    return client.queue(name).work({ concurrency, signal: stops.get(id).signal, grace: 0 }, async ({ value, signal }) => {
+    return client.queue(name).work({ concurrency, signal: stops.get(id).signal, grace: 0 }, async ({ value, signal, token }) => {
+      if (command.report) write(command, "ran", { token: String(token), value });
+      if (value === command.block) commands.block({ seconds: 3600 });
+      if (value === command.die) process.kill(process.pid, "SIGKILL");
       if (value === "fail") throw new Error("the cluster is low on patience");
       if (value === "lock") await client.locks.request(name, () => {}).catch((cause) => Promise.reject(new Error("cannot lock", { cause })));
       if (value === "wait") await Promise.all([once(signal, "abort"), write(command, "running")]);
     });
+  },
+  async load({ name, key }) {
+    return { value: await client.map(name).get(key) };
   },
   count({ name, file }) {
     return client.locks.request(name, async (lock) => {

@@ -29,7 +29,7 @@ class Driver:
             if command["do"] in protocol.ENDINGS:
                 self._events[command["id"]].put_nowait(command["do"])
             elif command["do"] == "stop":
-                self._stops[command["id"]].set()
+                self._stops.setdefault(command["id"], asyncio.Event()).set()
             else:
                 task = asyncio.create_task(self._run(command))
                 self._tasks.add(task)
@@ -83,6 +83,7 @@ class Driver:
 
     async def _do_work(self, command: dict) -> None:
         async def handle(job: coordd.aio.Delivery) -> None:
+            protocol.begin_job(command, job)
             if job.value == "fail":
                 raise RuntimeError(protocol.JOB_ERROR)
             if job.value == "wait":
@@ -95,8 +96,11 @@ class Driver:
                 except coordd.Error as error:
                     raise RuntimeError("cannot lock") from error
 
-        stop = self._stops[command["id"]] = asyncio.Event()
+        stop = self._stops.setdefault(command["id"], asyncio.Event())
         await self._client.queue(command["name"]).work(handle, command.get("concurrency", 1), stop=stop, grace=0)
+
+    async def _do_load(self, command):
+        return {"value": await self._client.map(command["name"]).get(command["key"])}
 
     async def _do_count(self, command):
         async with self._client.lock(command["name"]) as hold:

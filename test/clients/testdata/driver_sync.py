@@ -27,7 +27,7 @@ class Driver:
             if command["do"] in protocol.ENDINGS:
                 self._events[command["id"]].put(command["do"])
             elif command["do"] == "stop":
-                self._stops[command["id"]].set()
+                self._stops.setdefault(command["id"], threading.Event()).set()
             elif command["do"] == "block":
                 self._run(command)
             else:
@@ -80,6 +80,7 @@ class Driver:
 
     def _do_work(self, command: dict) -> None:
         def handle(job: coordd.Delivery) -> None:
+            protocol.begin_job(command, job)
             if job.value == "fail":
                 raise RuntimeError(protocol.JOB_ERROR)
             if job.value == "wait":
@@ -92,8 +93,11 @@ class Driver:
                 except coordd.Error as error:
                     raise RuntimeError("cannot lock") from error
 
-        stop = self._stops[command["id"]] = threading.Event()
+        stop = self._stops.setdefault(command["id"], threading.Event())
         self._client.queue(command["name"]).work(handle, command.get("concurrency", 1), stop=stop, grace=0)
+
+    def _do_load(self, command):
+        return {"value": self._client.map(command["name"]).get(command["key"])}
 
     def _do_count(self, command):
         with self._client.lock(command["name"]) as hold:

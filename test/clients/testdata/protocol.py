@@ -5,7 +5,9 @@ import contextlib
 import json
 import os
 import queue
+import signal
 import socket
+import time
 
 import coordd
 
@@ -32,6 +34,16 @@ def write_held(command, hold):
     """Write the result held."""
     value = hold.value if command["do"] == "get" else None
     write(command, "held", token=str(hold.token), value=value)
+
+
+def begin_job(command, job):
+    """Report a worker's job, and block or die if the command says so."""
+    if command.get("report"):
+        write(command, "ran", token=str(job.token), value=job.value)
+    if job.value == command.get("block", ()):
+        time.sleep(3600)
+    if job.value == command.get("die", ()):
+        os.kill(os.getpid(), signal.SIGKILL)
 
 
 def write_failure(command, error):
