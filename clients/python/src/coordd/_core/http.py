@@ -173,7 +173,7 @@ class Connection:
             raise ValueError("the response is too large")
         while len(self._received) < size:
             await Wait(self)
-            self._receive()
+            self._receive(max(size - len(self._received), _READ_SIZE))  # after each read, a thread waits for the GIL
         return _cut(self._received, size)
 
     async def _read_until(self, separator: bytes) -> bytearray:
@@ -184,10 +184,10 @@ class Connection:
             self._receive()
         return _cut(self._received, end + len(separator))
 
-    def _receive(self) -> None:
+    def _receive(self, size: int = _READ_SIZE) -> None:
         """Take what has arrived, which may be nothing."""
         try:
-            data = self._socket.recv(_READ_SIZE)
+            data = self._socket.recv(size)
         except BlockingIOError:
             return
         if not data:
