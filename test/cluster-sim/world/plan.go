@@ -122,12 +122,8 @@ func newPlan(c trial.Case) (*plan, error) {
 	}
 	p.crowd = c.Seed%8 == 1
 	p.logBytes = [...]int64{0, 0, 0, 0, 0, 2 << 10, 32 << 10}[c.Seed%7]
-	all := workloads()
-	for _, i := range r.Perm(len(all))[:oneOf(r, 1, 1, 2, 3)] {
-		p.workloads = append(p.workloads, all[i])
-	}
-	if c.Only != "" {
-		p.workloads = slices.DeleteFunc(all, func(l load.Workload) bool { return l.Name != c.Only })
+	if p.workloads = drawWorkloads(r); c.Only != "" {
+		p.workloads = slices.DeleteFunc(workloads(), func(l load.Workload) bool { return l.Name != c.Only })
 	}
 	m := newMix(r, faults(c.Engine))
 	if err := p.chooseEnvironment(c, &m); err != nil {
