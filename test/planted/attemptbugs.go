@@ -17,7 +17,7 @@ func attemptBugs() []bug {
 			"internal/rpc/retry/worker.go", "b.trust -= secondAttemptCost", "b.trust -= 0",
 		}}},
 		{"jobs-dead-host", "a job loses an attempt to each idle worker of a dead host", drills, []edit{{
-			"internal/core/machine/retries.go", "return m.version >= core.VersionOfJobs && lost", "return m.version < core.FirstVersion && lost",
+			"internal/core/machine/deliveries.go", "how.unused = -survived", "how.unused = m.version < core.FirstVersion && -survived",
 		}}},
 		{"jobs-hasty-stop", "a worker that stops during a failover leaves its receive behind", drills, []edit{
 			{"client/close.go", "limit = withdrawTimeout", "limit = closeTimeout"},

@@ -27,7 +27,7 @@ func capacityBugs() []bug {
 			"internal/server/capacity/limit.go", "disks[min(max(spare, 0), len(disks)):]", "disks",
 		}}},
 		{"capacity-dead-letters", "a rejection uses up an attempt of a job", drills, []edit{{
-			"internal/core/machine/retries.go", "OverLimit: op.OverLimit, ", "",
+			"internal/core/machine/deliveries.go", "OverLimit: op.OverLimit, ", "",
 		}}},
 	}
 }

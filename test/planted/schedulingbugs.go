@@ -77,7 +77,7 @@ func retryBugs() []bug {
 			"channel/failure.go", "attempt >= p.MaxAttempts", "attempt > p.MaxAttempts",
 		}}},
 		{"retry-crash-is-free", "a worker's crash does not count as an attempt", catcher, []edit{{
-			"internal/core/machine/retries.go", "case how.unused &&", "case (how.unused || why == EndExpired) &&",
+			"internal/core/machine/deliveries.go", "case how.unused &&", "case (how.unused || why == EndExpired) &&",
 		}}},
 		{"retry-unused-counts", "the client lets an attempt count although its program never saw the element", catcher, []edit{{
 			"internal/core/clientsession/call.go", "\t\tc.used = false\n", "",

@@ -14,6 +14,10 @@ func (m *Model) sendAll(s *Session, seq core.Seq, b *machine.Batch) {
 		m.answer(s, seq, core.Invalid, 1024)
 		return
 	}
+	if b.Bytes() > 256<<10 {
+		m.answer(s, seq, core.Invalid, 256<<10)
+		return
+	}
 	m.Ticket++
 	c := &Call{Session: s, Seq: seq, State: Closed, prio: b.Priority, ticket: m.Ticket}
 	sent, state := 0, "batch sent"
