@@ -24,8 +24,7 @@ type batch struct {
 	members []*hold // one per started element; nil once its outcome has been reported
 
 	open      int     // elements whose outcome the cluster has not confirmed
-	acks      []int32 // finished elements that wait for the previous acknowledgement's response
-	acking    bool    // an acknowledgement from acks is in flight
+	acks      []int32 // finished elements whose acknowledgement has not been sent
 	leftovers bool    // the cluster has rejected an outcome, so only End can release that element
 }
 
@@ -139,8 +138,7 @@ func (b *batch) removeMember(h *hold) {
 	h.releaseDone()
 }
 
-// acknowledgeMember acknowledges a finished job without waiting for the cluster. The jobs that finish while one
-// acknowledgement is in flight share the next one.
+// acknowledgeMember queues the acknowledgement of a finished job.
 func (s *session) acknowledgeMember(h *hold) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,25 +148,21 @@ func (s *session) acknowledgeMember(h *hold) error {
 		return err
 	}
 	m.reported, b.acks = true, append(b.acks, m.index)
-	if b.removeMember(h); !b.acking {
-		b.sendAcks()
-		s.applyEvents()
+	if b.removeMember(h); len(b.acks) == 1 {
+		b.ahead.delayAcks(b)
 	}
 	return nil
 }
 
-// sendAcks sends the queued acknowledgements, if there are any.
+// sendAcks sends the queued acknowledgements.
 func (b *batch) sendAcks() {
 	acks := b.acks
-	if b.acks, b.acking = nil, len(acks) > 0; !b.acking {
-		return
-	}
+	b.acks = nil
 	b.reportFinally(len(acks), acknowledgeOp(acks...), func(e clientsession.Event) {
 		if _, err := b.hold.resultOf("acknowledge", e); err != nil {
 			b.ahead.open.add() // the worker waits for the warning
 			go b.warnUnacknowledged(len(acks), err)
 		}
-		b.sendAcks()
 	})
 }
 

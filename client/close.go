@@ -214,7 +214,7 @@ func (s *session) flush(leave bool) bool {
 	}
 	for _, c := range s.calls {
 		if c.hold != nil && c.hold.batch != nil {
-			c.hold.batch.sendAcks()
+			c.hold.batch.ahead.sendAcks()
 		}
 		switch h := c.hold; {
 		case h == nil:

@@ -21,6 +21,9 @@ const (
 	// maxPrefetchWait is how long a job may wait in a batch, where no other worker can get it.
 	maxPrefetchWait = 40 * time.Millisecond
 
+	// maxAckDelay is how long an acknowledgement waits for the next prefetch, whose commit it can share.
+	maxAckDelay = prefetchWork
+
 	minBacklog    = 8 // for a shorter backlog, the extra requests cost more than they save
 	firstPrefetch = 16
 )
@@ -49,6 +52,8 @@ type prefetcher struct {
 	waiting  int             // number of those jobs
 	jobBytes int             // average size in the latest batch
 	limit    int             // on waiting; doubles whenever a consumer has to wait, so that little is requeued
+	finished []*batch        // batches with acknowledgements that have not been sent
+	ackTimer *time.Timer     // sends them
 }
 
 // observe records the duration of a job. It caps the duration, so that a rare slow job is soon forgotten.
@@ -65,21 +70,22 @@ func (p *prefetcher) noteBacklog(r *acquireRequest, backlog int) {
 	if backlog < minBacklog || r.ahead == nil {
 		return
 	}
-	p.session.mu.Lock()
-	defer p.session.mu.Unlock()
-	if len(p.queue) == 0 {
-		p.request, p.backlog, p.limit = r, backlog, max(p.limit, firstPrefetch, p.concurrency)
-		p.refill()
-	}
+	p.locked(func() {
+		if len(p.queue) == 0 {
+			p.request, p.backlog, p.limit = r, backlog, max(p.limit, firstPrefetch, p.concurrency)
+			p.refill()
+		}
+	})
 }
 
-// refill requests a batch once half of the prefetched jobs have started. The caller must hold session.mu.
+// refill requests a batch once half of the prefetched jobs have started. The caller must hold session.mu, and then
+// call applyEvents.
 func (p *prefetcher) refill() {
 	s, mean := p.session, p.jobTime.Load()
 	if p.backlog <= 0 || mean == 0 {
 		return
 	}
-	window := min(int(int64(prefetchWork)/mean)*p.concurrency, p.limit, core.MaxBatch, core.MaxPrefetchBytes/(p.jobBytes+1))
+	window := min(int(int64(prefetchWork)/mean)*p.concurrency, p.limit, core.MaxBatch, core.MaxBatchBytes/(p.jobBytes+1))
 	if window == 0 || p.waiting > window/2 || s.isDraining || s.unusable != nil || p.ctx.Err() != nil {
 		return
 	}
@@ -90,7 +96,32 @@ func (p *prefetcher) refill() {
 	b.hold.call.finished = func(clientsession.Event) { p.arrive(b, nil) } // in case nothing was granted
 	p.queue, p.waiting, p.backlog = append(p.queue, b), p.waiting+b.size, p.backlog-b.size
 	s.enqueue(clientsession.ClassWait, r.op(false, &origin{}), &b.hold.call)
+	p.sendAcks()
 	s.wakeSender()
+}
+
+// delayAcks records that a batch has a new acknowledgement to send. The caller must hold session.mu.
+func (p *prefetcher) delayAcks(b *batch) {
+	if p.finished = append(p.finished, b); len(p.finished) == 1 {
+		p.ackTimer = time.AfterFunc(maxAckDelay, func() { p.locked(p.sendAcks) })
+	}
+}
+
+// sendAcks sends the delayed acknowledgements. The caller must hold session.mu, and then call applyEvents.
+func (p *prefetcher) sendAcks() {
+	for _, b := range p.finished {
+		b.sendAcks()
+		p.ackTimer.Stop()
+	}
+	p.finished = nil
+}
+
+// locked calls f with session.mu held, and then applies the resulting events.
+func (p *prefetcher) locked(f func()) {
+	p.session.mu.Lock()
+	defer p.session.mu.Unlock()
+	f()
+	p.session.applyEvents()
 }
 
 // arrive handles the cluster's response to a prefetch. The caller must hold session.mu.
@@ -124,11 +155,12 @@ func (p *prefetcher) drop(b *batch) {
 }
 
 // isActive reports whether next will probably return a job.
-func (p *prefetcher) isActive() bool {
-	p.session.mu.Lock()
-	defer p.session.mu.Unlock()
-	p.refill()
-	return len(p.queue) > 0
+func (p *prefetcher) isActive() (active bool) {
+	p.locked(func() {
+		p.refill()
+		active = len(p.queue) > 0
+	})
+	return active
 }
 
 // next starts the oldest prefetched job, and waits for it if it is still in flight. It returns a nil hold if there is
@@ -137,15 +169,16 @@ func (p *prefetcher) next() (h *hold, data []byte, attempt int) {
 	s := p.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer s.applyEvents()
 	for p.refill(); len(p.queue) > 0; {
 		switch b := p.queue[0]; {
 		case s.isDraining || p.ctx.Err() != nil, b.outcome != nil && !b.hold.lease.validAt(s.clock.now()):
 			p.requeue()
-			s.applyEvents()
 		case b.outcome == nil:
 			if !b.awaited {
 				b.awaited, p.limit = true, min(2*p.limit, core.MaxBatch)
 			}
+			s.applyEvents()
 			s.mu.Unlock()
 			select {
 			case <-b.arrived:
@@ -161,12 +194,14 @@ func (p *prefetcher) next() (h *hold, data []byte, attempt int) {
 			return h, data, attempt
 		}
 	}
+	p.sendAcks() // there is no prefetch to wait for
 	return nil, nil, 0
 }
 
 // requeue returns all prefetched jobs to their positions in the channel, without counting an attempt. Prefetching
 // resumes when an ordinary receive reports a backlog. The caller must hold session.mu, and then call applyEvents.
 func (p *prefetcher) requeue() {
+	p.sendAcks()
 	for p.backlog, p.limit = 0, 0; len(p.queue) > 0; {
 		b := p.queue[0]
 		p.drop(b)
@@ -183,12 +218,7 @@ func (h *hold) requeuePrefetched() {
 }
 
 // stop is like requeue, but locks session.mu itself.
-func (p *prefetcher) stop() {
-	p.session.mu.Lock()
-	defer p.session.mu.Unlock()
-	p.requeue()
-	p.session.applyEvents()
-}
+func (p *prefetcher) stop() { p.locked(p.requeue) }
 
 // withdraw is like stop, but waits for the cluster to confirm.
 func (p *prefetcher) withdraw() {

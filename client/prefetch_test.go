@@ -135,7 +135,7 @@ func TestWhenWorkPrefetches(t *testing.T) {
 					most = max(most, unacknowledged(t, worker))
 					return sleep(ctx, c.duration)
 				}))
-				if most > 1 != c.want || most > 11 {
+				if most > 1 != c.want || most > 21 { // 10 ms of jobs that wait, and as many whose acknowledgement waits
 					t.Errorf("the worker held up to %d jobs", most)
 				}
 			})
@@ -305,7 +305,7 @@ func TestLostBatchCostsNoAttempt(t *testing.T) {
 		c, other := cluster.Dial(client.WithOnLost(func(*client.LostError) { losses.Add(1) })), cluster.Dial()
 		ctx, cancel := context.WithCancel(t.Context())
 		wait := workUntil(ctx, fillBacklog(t, c, 200, 3), 50, func(ctx context.Context, j job) error {
-			synctest.Wait() // for the acknowledgements
+			time.Sleep(20 * time.Millisecond) // for the acknowledgements
 			cluster.Pause(c)
 			<-j.Lost()
 			cancel()
