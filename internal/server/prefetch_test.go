@@ -19,7 +19,6 @@ func TestPrefetch(t *testing.T) {
 		s.refused(`Acknowledge delivery:"1" indexes:[-1]`, "NOT_FOUND", "does not hold all of these elements")
 		s.refused(`Acknowledge delivery:"1" indexes:[1, 1]`, "INVALID", "duplicate")
 		s.refused(`Acknowledge delivery:"1"`, "INVALID", "for a batch, also set indexes")
-		s.refused(`Nack delivery:"1" indexes:[1, 3]`, "INVALID", "only if unused is set")
 		s.refused(`Nack delivery:"1" indexes:[1] unused:true permanent:true`, "INVALID", "both set")
 
 		s.do(`Nack delivery:"1" indexes:[1] reason:"bad"`)
@@ -32,6 +31,19 @@ func TestPrefetch(t *testing.T) {
 		s.refused(prefetch+`prefetch:9`, "BUSY", "0 of them unacknowledged")
 		s.want(prefetch+`request_id:"3"`, `element:"b" attempt:2`)
 		s.refused(`Acknowledge delivery:"3" indexes:[0]`, "INVALID", "omit indexes")
+	})
+}
+
+func TestElementsOfABatchFailTogether(t *testing.T) {
+	runScript(t, func(_ *node, s *script) {
+		s.do(`SetRetryPolicy name:"c" capacity:9 policy{max_attempts:2 dead_letter:"dead"}`)
+		s.do(`SendAll name:"c" elements:["a", "b", "c"]`)
+		s.do(`Receive name:"c" acknowledge:true try:true request_id:"1" prefetch:2`)
+		s.want(`Nack delivery:"1" indexes:[0, 1] reason:"bad"`, `result:NACK_RESULT_RETRY`)
+		s.want(`Receive name:"c" acknowledge:true try:true request_id:"2" prefetch:9`, `batch:["a", "b", "c"] attempts:[2, 2, 1]`)
+		s.want(`Nack delivery:"2" indexes:[0, 1, 2] reason:"bad"`, `result:NACK_RESULT_DEAD`)
+		s.want(`Receive name:"dead" acknowledge:true`, `element:"a" attempt:1 dead_letter{channel:"c" attempts:2 reason:"bad"}`)
+		s.want(`Receive name:"c" acknowledge:true`, `element:"c" attempt:2`)
 	})
 }
 

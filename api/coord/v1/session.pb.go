@@ -3381,7 +3381,7 @@ type Nack struct {
 	// does not count against RetryPolicy.max_attempts. The field is ignored if `permanent` is set. It is
 	// also ignored below cluster version 12, where the reason must contain the error of a full cluster.
 	OverLimit bool `protobuf:"varint,4,opt,name=over_limit,json=overLimit,proto3" json:"over_limit,omitempty"`
-	// The elements to return, as in Acknowledge.indexes. Unless `unused` is set, there must be only one.
+	// The elements to return, as in Acknowledge.indexes. The result is DEAD if any becomes a dead letter.
 	Indexes []int32 `protobuf:"varint,5,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
 	// If true, the elements regain their positions, and no attempt is counted. Requires cluster version 12.
 	Unused        bool `protobuf:"varint,6,opt,name=unused,proto3" json:"unused,omitempty"`

@@ -15,7 +15,7 @@ import (
 // These are the result values of an OpNack. They appear in messages and must never change.
 const (
 	NackRetry = 1 // the element will be received again
-	NackDead  = 2 // the element is a dead letter
+	NackDead  = 2 // the element, or one of them, is a dead letter
 )
 
 // An attempt describes the outcome of processing an element that was not acknowledged.
@@ -93,14 +93,14 @@ func (m *Machine) ack(id core.ID, op *Op) {
 	}
 }
 
-// nack marks the delivery attempt for a received element as failed, or requeues elements of a batch.
+// nack marks the delivery attempts of received elements as failed, or requeues them.
 func (m *Machine) nack(id core.ID, op *Op) {
 	s, ok := m.findElements(id, op)
 	switch {
 	case !ok:
 	case len(op.Value) > core.MaxReason || !utf8.ValidString(op.Value):
 		m.answer(id, core.Invalid, core.MaxReason)
-	case op.Permanent && (op.Unused || m.Traits(s.arm.On).Policy.DeadLetter == ""), len(s.indexes) > 1 && !op.Unused:
+	case op.Permanent && (op.Unused || m.Traits(s.arm.On).Policy.DeadLetter == ""):
 		m.answer(id, core.Invalid, 0)
 	default:
 		result := session.StoredResult{Code: core.Done, Value: NackRetry}
@@ -145,8 +145,7 @@ func (m *Machine) abandonElements(id core.ID, h *session.Hold, why Ending, how a
 	m.returnElements(&s, why, how)
 }
 
-// returnElements returns unacknowledged elements to their channel. Unless they are unused, there must be only one, and
-// returnElements reports whether it has become a dead letter.
+// returnElements returns unacknowledged elements to their channel, and reports whether any has become a dead letter.
 func (m *Machine) returnElements(s *settlement, why Ending, how attempt) (dead bool) {
 	if m.version >= core.VersionOfPostponing && m.version < core.VersionOfJobs {
 		how.OverLimit = core.ReportsFullCluster(how.Reason)
@@ -157,11 +156,15 @@ func (m *Machine) returnElements(s *settlement, why Ending, how attempt) (dead b
 		m.channels.Release(s.target, s.arm, s.arm.N)
 	case how.unused && (m.version >= core.VersionOfRequeue || m.Traits(on).Policy != core.RetryPolicy{}):
 		m.channels.Undeliver(s.target, on, false, s.indexes)
-	case m.channels.Fail(s.target, s.arm, s.indexes[0], how.Attempt):
-		m.markChanged(channel.Named(m.Traits(on).Policy.DeadLetter))
-		return true
+	default:
+		for _, index := range s.indexes {
+			dead = m.channels.Fail(s.target, s.arm, index, how.Attempt) || dead
+		}
 	}
-	return false
+	if dead {
+		m.markChanged(channel.Named(m.Traits(s.arm.On).Policy.DeadLetter))
+	}
+	return dead
 }
 
 // defaultReason returns the failure reason to record in a dead letter if the receiver gave no reason.

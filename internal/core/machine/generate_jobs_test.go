@@ -29,7 +29,7 @@ func TestPrefetchAgainstModel(t *testing.T) {
 		"nothing to prefetch in a buffer", "a batch again, with gaps", "unsuitable indexes", "an index that is not held",
 		"settled a part of a batch, ending 1", "settled a part of a batch, ending 8",
 		"a batch ended early, unused true", "a batch ended early, unused false",
-		"delivered a suspect", "only suspects are left", "a suspect outlasted its isolation",
+		"several elements failed together", "delivered a suspect", "only suspects are left", "a suspect outlasted its isolation",
 	}, onBatches)
 }
 

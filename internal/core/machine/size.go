@@ -72,7 +72,8 @@ func (op *Op) Demand() Demand {
 	case OpReleaseSlots:
 		return Demand{Records: int64(len(op.Slots)+1) / 2} // each slot can split a range
 	case OpNack:
-		return Demand{Payload: quota.ChannelBytes, Records: 1, Bytes: int64(len(op.Value))}
+		n := int64(max(len(op.Slots), 1)) // each dead letter stores the reason
+		return Demand{Payload: quota.ChannelBytes, Records: n, Bytes: n * int64(len(op.Value))}
 	case OpSendAll:
 		return Demand{Payload: quota.ChannelBytes, Records: int64(len(op.Batch.Elements)), Bytes: int64(op.Batch.Bytes())}
 	case OpMap:
@@ -174,7 +175,7 @@ func (m *Machine) Forecast(s core.SessionID, request string, op *Op) Forecast {
 	case OpLimiter: // even returning tokens creates a missing limiter
 		f.Grows = op.LimiterOp.Verb != LimiterAdjust || op.LimiterOp.Tokens > 0 || !m.exists(op.On)
 	case OpNack:
-		_, f.OverQuota = m.ledger.Exceeds(f.Client, quota.ChannelBytes, int64(len(op.Value)))
+		_, f.OverQuota = m.ledger.Exceeds(f.Client, quota.ChannelBytes, op.Demand().Bytes)
 	case OpKey:
 		f.Grows, f.Client = m.forecastKeys(op.KeyOp), quota.Client(op.KeyOp.Client)
 	default:

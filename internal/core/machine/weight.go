@@ -66,8 +66,10 @@ func (op *Op) cost() int64 {
 		return op.Wait.cost()
 	case OpRelease, OpReleaseSlots:
 		return slotsCost + int64(len(op.Slots)/8)
-	case OpAck, OpNack:
+	case OpAck:
 		return 1 + int64(len(op.Slots)/elementsPerOp)
+	case OpNack:
+		return int64(max(len(op.Slots), 1))
 	case OpDescribe, OpResize: // a resize may look up every shard of a shard set
 		return describeCost
 	case OpMap:

@@ -351,8 +351,6 @@ func invalidSettlementText(op *machine.Op) (cause, hint string) {
 		return "permanent and unused are both set", "omit one of them"
 	case len(slices.Compact(slices.Clone(op.Slots))) < len(op.Slots):
 		return "indexes contains a duplicate", "list each element only once"
-	case op.Type == machine.OpNack && len(op.Slots) > 1 && !op.Unused:
-		return "several elements can be returned together only if unused is set", "send one call per failed element"
 	case op.Permanent:
 		return "the permanent field is allowed only if the channel has a dead-letter channel", "call SetRetryPolicy first, or omit permanent"
 	case len(op.Slots) > 0:

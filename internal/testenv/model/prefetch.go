@@ -113,7 +113,7 @@ func (m *Model) settle(s *Session, op *machine.Op) result {
 	case op.Permanent && ch.Policy.DeadLetter == "":
 		m.reached["permanent without a dead-letter channel"]++
 		return invalid(0)
-	case op.Permanent && op.Unused, op.Type == machine.OpNack && len(chosen) > 1 && !op.Unused:
+	case op.Permanent && op.Unused:
 		return invalid(0)
 	}
 	why := machine.EndReleased
@@ -133,9 +133,11 @@ func (m *Model) settle(s *Session, op *machine.Op) result {
 		m.reachedUnary(s, "unary acknowledged")
 		return done(0)
 	}
-	m.reached[fmt.Sprintf("nack, permanent %v, dead %v", op.Permanent, chosen[0].aside)]++
+	dead := slices.ContainsFunc(chosen, func(e *Element) bool { return e.aside })
+	m.reachedIf(len(chosen) > 1 && !op.Unused, "several elements failed together")
+	m.reached[fmt.Sprintf("nack, permanent %v, dead %v", op.Permanent, dead)]++
 	m.reachedUnary(s, "unary nack")
-	return done(1 + boolValue(chosen[0].aside))
+	return done(1 + boolValue(dead))
 }
 
 // abandonElements returns the elements that a call still has when its hold ends.
