@@ -12,9 +12,13 @@ import (
 // ClipJSONLists is like [ClipLists], but for a request in JSON. It does not look into the elements of a list, because
 // only frames have nested lists, and the JSON API has no frames.
 func ClipJSONLists(text []byte, request protoreflect.MessageDescriptor) ([]byte, error) {
-	if len(text) <= maxUnclipped {
+	if bytes.Count(text, []byte(",")) <= maxUnclipped/2 { // this is much faster than parsing large elements
 		return text, nil
 	}
+	return clipJSONMessage(text, request)
+}
+
+func clipJSONMessage(text []byte, request protoreflect.MessageDescriptor) ([]byte, error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	if first, _ := d.Token(); first != json.Delim('{') {
 		return text, nil // the decoder stops here too
@@ -52,7 +56,7 @@ func clipJSONValue(value []byte, field protoreflect.FieldDescriptor) ([]byte, er
 	case field.IsList() && value[0] == '[', field.IsMap() && value[0] == '{':
 		return clipJSONList(value, limitOf(field).elements)
 	case field.Message() != nil:
-		return ClipJSONLists(value, field.Message())
+		return clipJSONMessage(value, field.Message())
 	}
 	return value, nil
 }

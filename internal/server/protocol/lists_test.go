@@ -115,9 +115,9 @@ func TestEveryListIsClipped(t *testing.T) {
 			if !unary {
 				continue
 			}
-			padded := protojson.Format(request) + strings.Repeat(" ", maxUnclipped)
+			padded := protojson.Format(request) + strings.Repeat(",", maxUnclipped)
 			text, err := ClipJSONLists([]byte(padded), request.ProtoReflect().Descriptor())
-			if testenv.Must(t, err, protojson.Unmarshal(text, request)); !proto.Equal(request, want) {
+			if testenv.Must(t, err, protojson.Unmarshal(bytes.TrimRight(text, ","), request)); !proto.Equal(request, want) {
 				t.Errorf("%s: %d elements in JSON are not clipped to %d", field.FullName(), sent, kept)
 			}
 		}
