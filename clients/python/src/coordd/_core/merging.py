@@ -16,7 +16,7 @@ from . import native
 from .grant import Grant
 from .messages import Json
 from .nodes import Request
-from .sessions import CLOSED, LOST_BY_CLOSE, Session
+from .sessions import CLOSED, LOST_BY_CLOSE, Session, Sessions
 from .waiting import Deadline, Flag, Job, Stopped, Turns, Wait, within
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ class Merger(Turns):
         try:
             self._queue[queued] = None
             if not self._serving:
-                keeper.spawn(self._serve(), closed)
+                keeper.spawn(self._serve(calls.sessions), closed)
             while not queued.is_set and not closed.is_set and (left := deadline.left()) > 0:
                 await Wait(until=native.monotonic() + left, flags=(queued, closed), passive=True)
             if not queued.is_set:
@@ -115,9 +115,9 @@ class Merger(Turns):
             self._queue.pop(queued, None)
             queued.left.set()
 
-    async def _serve(self) -> None:
+    async def _serve(self, sessions: Sessions) -> None:
         """Make the queued calls until none is left. Callers may start this several times."""
-        while self._queue and not self._serving:
+        while self._queue and not (self._serving or sessions.is_closing):
             self._serving = True
             try:
                 await self.run(self._serve_front)
