@@ -19,7 +19,6 @@ func TestMapReadsNeedNoEntry(t *testing.T) {
 		m := client.NewMap[string, int](c, "m")
 		index := func() uint64 { return must(c.Describe(t.Context(), client.KindMap, "m"))(t).Index }
 		m.Store("k", 0)
-		synctest.Wait() // for the entries that a new leader proposes on its own
 		before := index()
 		for i := range 10 {
 			m.Store("k", i) // the reads must not carry the acknowledgement of its result
