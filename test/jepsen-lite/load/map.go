@@ -39,10 +39,12 @@ func mapWorkload() Workload {
 			"with JSON. Each key must be linearizable, acknowledged changes " +
 			"must be there in the end, and a stale read must return the value of the revision that it reports.",
 		Run: func(ctx context.Context, w *Worker) {
-			reader := w.fork()
 			var reading sync.WaitGroup
 			defer reading.Wait()
-			reading.Go(func() { readMapsAtAnyNode(ctx, reader) })
+			if len(w.Endpoints) > 0 { // the nodes of coordtest serve no JSON
+				reader := w.fork()
+				reading.Go(func() { readMapsAtAnyNode(ctx, reader) })
+			}
 			m := &mapUser{Worker: w}
 			w.repeat(ctx, m.step)
 		},
