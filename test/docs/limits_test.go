@@ -48,6 +48,7 @@ var limitSources = map[string]string{
 	"map value":                                      "core.MaxValue",
 	"channel element":                                "core.MaxElement",
 	"batch of a bulk send":                           "core.MaxBatch core.MaxBatchBytes",
+	"batch that a worker":                            "core.MaxBatch core.MaxPrefetchBytes",
 	"encoded select":                                 "protocol.maxUnsplit",
 	"jobs that `Chan.Work`":                          "client.maxConcurrency",
 	"worker backoff":                                 "retry.MinFailurePause retry.MaxFailurePause",
