@@ -10,8 +10,8 @@ import (
 // A channel's buffer consists of three sorted ranges: the suspects, the other elements that have failed, and the
 // fresh ones. An ordinary receive merges the ranges, whereas a receive with Arm.Fresh reads only the last.
 
-// ranges has a rank of each range, in the order of the keys.
-var ranges = [...]rank{{failed: true, suspect: true}, {failed: true}, {}}
+// ranges returns a rank of each range, in the order of the keys.
+func ranges() [3]rank { return [...]rank{{failed: true, suspect: true}, {failed: true}, {}} }
 
 // firstIn returns the first position at or after from that is in the same range.
 func (t *Table) firstIn(from position) (position, bool) {
@@ -22,8 +22,9 @@ func (t *Table) firstIn(from position) (position, bool) {
 // next returns the first buffered element of a channel that is not delivered before from. It searches from's range and
 // the later ones.
 func (t *Table) next(from position) (first position, found bool) {
-	for i := from.rangeIndex(); i < len(ranges); {
-		from.failed, from.suspect = ranges[i].failed, ranges[i].suspect
+	ranks := ranges()
+	for i := from.rangeIndex(); i < len(ranks); {
+		from.failed, from.suspect = ranks[i].failed, ranks[i].suspect
 		at, ok := t.buffered.First(from)
 		if !ok || at.channel != from.channel {
 			break
@@ -85,7 +86,7 @@ func (t *Table) takeFirst(c channel, fresh bool) (position, element) {
 // the buffer is empty.
 func (t *Table) lowestPriority(c channel) int32 {
 	lowest := int32(math.MaxInt32)
-	for _, r := range ranges {
+	for _, r := range ranges() {
 		r.priority = math.MinInt32
 		if last, ok := t.buffered.Last(position{c.number, r, math.MaxUint64}); ok && last.channel == c.number {
 			lowest = min(lowest, last.priority)
