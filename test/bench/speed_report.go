@@ -14,7 +14,7 @@ func (r *speedRow) label() string {
 	return r.System + " " + r.Build
 }
 
-// printSpeed prints one line per row. Each row of a peer or another build has the ratio of the present build to it.
+// printSpeed prints one line per row. For a peer or another build, it adds the current build's speedup.
 func printSpeed(out io.Writer, rows []*speedRow) {
 	t := table{texts: 2}
 	t.add("case", "system", "ops/s", "ms/op", "coordd's speedup", "entries/op", "nodes µs", "client µs")
