@@ -98,7 +98,8 @@ func parseRequest(r *http.Request, body []byte, req proto.Message) error {
 // marshal encodes a response as JSON. It uses the field names from the .proto files, as error messages do.
 // It includes fields with zero values, because a token of 0 is meaningful.
 func marshal(response proto.Message) ([]byte, error) {
-	text, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(response)
+	buffer := make([]byte, 0, proto.Size(response)*3/2) // has room for base64, so that a large batch is not copied repeatedly
+	text, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.MarshalAppend(buffer, response)
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "encode response: %v", err)
 	}
