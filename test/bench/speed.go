@@ -98,7 +98,8 @@ func (b *bench) measureCase(ctx context.Context, entrants []*entrant) error {
 	return nil
 }
 
-// warmUp stores what the workload reads, and takes a turn that does not count.
+// warmUp stores what the workload reads, and takes turns that do not count until the rate has settled, which takes
+// Node's compiler a few of them.
 func (e *entrant) warmUp(ctx context.Context, target time.Duration) error {
 	if e.needsLargeState() {
 		return nil
@@ -110,8 +111,13 @@ func (e *entrant) warmUp(ctx context.Context, target time.Duration) error {
 			return err
 		}
 	}
-	_, err := e.takeFullTurn(ctx, target, "")
-	return err
+	for count := 0; e.request.Count > count+count/4; {
+		count = e.request.Count
+		if _, err := e.takeTurn(ctx, target, ""); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (e *entrant) addTurn(ctx context.Context, target time.Duration, profiles string) error {
