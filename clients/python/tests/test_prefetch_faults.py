@@ -85,6 +85,12 @@ def test_a_failure_at_a_quota_suspends_prefetching(client, name, tap):
     assert len(tap.bodies(RECEIVE, "prefetch")) == 1
 
 
+def test_a_prefetch_at_a_quota_is_not_repeated(client, name, tap):
+    tap.pause(RECEIVE, "prefetch").resume(coordd.Refused("2 of 2 sessions", reason="LIMIT"))
+    backlog(client, name, 40).work(lambda _: None)
+    assert len(tap.bodies(RECEIVE, "prefetch")) == 1
+
+
 def test_a_refused_rejection_leaves_the_job_held(client, name, work):
     def handle(job):
         if job.value == 5:

@@ -6,7 +6,7 @@ from collections import deque
 from functools import partial
 from itertools import repeat
 
-from ..errors import Error
+from ..errors import Error, Refused
 from .backoff import Backoff
 from .batches import Batch, Prefetched
 from .calls import Calls, Link
@@ -135,7 +135,9 @@ class Prefetcher:
         calls, keeper = Calls(self._link), self._link.keeper
         try:
             hold = await within(channel.prefetch(calls, count), math.inf, self._stop)
-        except (Error, Stopped):  # the next ordinary receive reports an error that lasts
+        except (Error, Stopped) as error:  # the next ordinary receive reports an error that lasts
+            if isinstance(error, Refused) and error.reason == "LIMIT":
+                self.suspend()
             return None
         if not hold:
             return None
