@@ -33,7 +33,7 @@ func (t *Table) receiveBatch(id core.ID, a core.Arm, c channel) core.Result {
 			if at != next || !c.mayPrefetch(at, e) || !hasRoom() {
 				break
 			}
-			d := t.deliver(deliveryKey{c.number, id, int64(len(batch))}, at, e)
+			d := t.deliver(deliveryKey{c.number, id, int64(len(batch))}, at, e, true)
 			batch, size = append(batch, core.Prefetched{Data: d.value, Attempt: d.attempts}), size+len(d.value)
 			next.sendNumber++
 		}
@@ -42,7 +42,7 @@ func (t *Table) receiveBatch(id core.ID, a core.Arm, c channel) core.Result {
 		}
 	}
 	n := int64(len(batch))
-	c.buffered, c.unacked = c.buffered-n, c.unacked+n
+	c.buffered, c.unacked, c.prefetched = c.buffered-n, c.unacked+n, c.prefetched+n
 	t.countDelivery(id, n)
 	t.channels.Put(a.On, c)
 	r := core.Result{Code: core.Granted, Batch: &batch}

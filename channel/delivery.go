@@ -12,8 +12,8 @@ import (
 // is 0 unless the hold is on a batch.
 
 // deliver stores an element that has left the buffer. The caller updates the counts.
-func (t *Table) deliver(key deliveryKey, from position, e element) delivery {
-	d := delivery{rank: from.rank, sendNumber: from.sendNumber, element: e}
+func (t *Table) deliver(key deliveryKey, from position, e element, prefetched bool) delivery {
+	d := delivery{rank: from.rank, prefetched: prefetched, sendNumber: from.sendNumber, element: e}
 	d.failed = d.failed || t.tracksJobs && d.attempts > 0 // it failed before the upgrade to core.VersionOfJobs
 	d.attempts++
 	if _, holds := t.deliveries.Put(key, d); holds {
@@ -120,6 +120,9 @@ func (t *Table) takeDelivery(c *channel, id core.ID, index int64) delivery {
 	d, ok := t.deliveries.Delete(deliveryKey{c.number, id, index})
 	if !ok {
 		panic("channel: the call holds no element")
+	}
+	if d.prefetched {
+		c.prefetched--
 	}
 	if c.unacked--; c.isolation.sendNumber == d.sendNumber {
 		c.isolation = isolation{}

@@ -118,6 +118,7 @@ func (a deliveryKey) Compare(b deliveryKey) int {
 type delivery struct {
 	rank
 	removed    bool // an operator has removed the element, so it must not return to the channel
+	prefetched bool // the hold is on a batch
 	sendNumber uint64
 	element
 }
@@ -134,6 +135,7 @@ const (
 	flagRemoved
 	flagSuspect
 	flagLost
+	flagPrefetched
 )
 
 func (r rank) encode() int64 {
@@ -255,6 +257,9 @@ func (d delivery) Append(b []byte) []byte {
 	n := d.encode()
 	if d.removed {
 		n += flagRemoved
+	}
+	if d.prefetched {
+		n += flagPrefetched
 	}
 	return d.element.Append(wire.AppendUint(wire.AppendInt(b, n), d.sendNumber))
 }

@@ -52,8 +52,8 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	defer t.CountDeliveries()
 	return t.deliveries.Restore(take, func(d *wire.Decoder) (deliveryKey, delivery) {
 		key := decodeDeliveryKey(d)
-		r, flags := decodeRank(d, flagRemoved)
-		return key, delivery{r, flags&flagRemoved != 0, d.Uint(math.MaxUint64), t.decodeElement(d)}
+		r, flags := decodeRank(d, flagRemoved|flagPrefetched)
+		return key, delivery{r, flags&flagRemoved != 0, flags&flagPrefetched != 0, d.Uint(math.MaxUint64), t.decodeElement(d)}
 	})
 }
 

@@ -18,6 +18,9 @@ const (
 	// longer does not prefetch, because it would gain little.
 	prefetchWork = 10 * time.Millisecond
 
+	// longestSample caps a job's duration in the moving average, so that a rare slow job is soon forgotten.
+	longestSample = 2 * prefetchWork
+
 	// maxPrefetchWait is how long a job may wait in a batch, where no other worker can get it.
 	maxPrefetchWait = 40 * time.Millisecond
 
@@ -56,13 +59,54 @@ type prefetcher struct {
 	ackTimer *time.Timer     // sends them
 }
 
-// observe records the duration of a job. It caps the duration, so that a rare slow job is soon forgotten.
+// register lets the session's other calls on the channel find p, until the result is called.
+func (p *prefetcher) register(channel string) (unregister func()) {
+	all := p.session.prefetchers
+	p.locked(func() { all[channel] = append(all[channel], p) })
+	return func() {
+		p.locked(func() {
+			if all[channel] = slices.DeleteFunc(all[channel], func(other *prefetcher) bool { return other == p }); len(all[channel]) == 0 {
+				delete(all, channel)
+			}
+		})
+	}
+}
+
+// catchUpPrefetchers hides prefetching from the program's own call on a channel. The call follows the delayed
+// acknowledgements, so finished jobs count against neither the length nor the capacity. A receive also follows the return
+// of the prefetched jobs, so it gets the next one. The caller must hold s.mu, and then enqueue the call.
+func (s *session) catchUpPrefetchers(body *coordv1.Op, c *call) {
+	if len(s.prefetchers) == 0 {
+		return
+	}
+	catchUp := func(kind coordv1.Kind, name string, receives bool) {
+		for _, p := range s.prefetchers[name] {
+			switch {
+			case kind != coordv1.Kind_KIND_CHAN:
+			case receives:
+				p.jobTime.Store(int64(longestSample)) // as after a slow job, in case each job receives
+				p.requeue()
+			default:
+				p.sendAcks()
+			}
+		}
+	}
+	catchUp(body.GetDescribe().GetKind(), body.GetDescribe().GetName(), false)
+	if h := c.hold; h != nil && !h.request.worker && h.request.ahead == nil {
+		for _, a := range body.GetWait().GetArms() {
+			catchUp(a.GetKind(), a.GetName(), a.GetSide() == coordv1.Side_SIDE_RECEIVE)
+		}
+	}
+	s.applyEvents()
+}
+
+// observe records the duration of a job.
 func (p *prefetcher) observe(d time.Duration) {
 	mean, weight := p.jobTime.Load(), int64(8)
 	if mean == 0 {
 		weight = 1
 	}
-	p.jobTime.Store(max(1, mean+(int64(min(d, 2*prefetchWork))-mean)/weight))
+	p.jobTime.Store(max(1, mean+(int64(min(d, longestSample))-mean)/weight))
 }
 
 // noteBacklog starts to prefetch if the ordinary receive r has reported a long enough backlog.

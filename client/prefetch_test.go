@@ -408,3 +408,45 @@ func TestDeliveriesPrefetches(t *testing.T) {
 		wantRest(t, c, 51, 200, "")
 	})
 }
+
+// A job's own calls on its channel behave as they do without prefetching.
+func TestCallsOnTheChannelHidePrefetching(t *testing.T) {
+	const n = 100
+	tests := map[string]func(*testing.T, *client.Chan[int], job) (received []int){
+		"Len": func(t *testing.T, jobs *client.Chan[int], j job) []int {
+			wantEqual(t, "the length", jobs.Len(), n+1-j.Value)
+			return nil
+		},
+		"TrySend": func(t *testing.T, jobs *client.Chan[int], j job) []int {
+			if j.Value > 1 && j.Value <= n && !jobs.TrySend(n+j.Value) {
+				t.Errorf("job %d found the channel full", j.Value)
+			}
+			return nil
+		},
+		"Recv": func(_ *testing.T, jobs *client.Chan[int], j job) []int {
+			if j.Value%30 != 0 {
+				return nil
+			}
+			next, _ := jobs.Recv()
+			return []int{next}
+		},
+	}
+	for name, call := range tests {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+				jobs := client.NewChan[int](cluster.Dial(), "jobs", n)
+				must(jobs.SendAll(t.Context(), slices.Values(span(1, n))))(t)
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+				var values []int
+				testenv.Must(t, jobs.Work(ctx, 1, func(_ context.Context, j job) error {
+					if values = append(append(values, j.Value), call(t, jobs, j)...); j.Value >= n {
+						stop()
+					}
+					return nil
+				}))
+				wantEqual(t, "the jobs", values, span(1, n))
+			})
+		})
+	}
+}

@@ -66,6 +66,7 @@ func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context
 	w.taking, w.stop = context.WithCancel(ctx)
 	defer w.stop()
 	w.ahead = &prefetcher{session: ch.session, ctx: w.taking, concurrency: concurrency, open: &w.open}
+	defer w.ahead.register(ch.ref.Name)()
 	defer context.AfterFunc(w.taking, w.ahead.stop)()
 	var endWork, endAnswers context.CancelFunc
 	w.working, endWork = withGrace(w.taking, grace)

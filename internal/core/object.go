@@ -32,6 +32,8 @@ type Properties struct {
 	Resized bool   // arms may specify any channel capacity or limiter settings
 	State   State
 
+	Prefetched int64 // unacknowledged elements that are in batches
+
 	Policy  RetryPolicy
 	Delayed int64 // elements that are not due yet
 	Aside   int64 // dead letters waiting for space in the dead-letter channel

@@ -5124,7 +5124,10 @@ type Description struct {
 	// element can be received.
 	DueIn *durationpb.Duration `protobuf:"bytes,22,opt,name=due_in,json=dueIn,proto3" json:"due_in,omitempty"`
 	// True if the list of holders is truncated.
-	MoreHolders   bool `protobuf:"varint,23,opt,name=more_holders,json=moreHolders,proto3" json:"more_holders,omitempty"`
+	MoreHolders bool `protobuf:"varint,23,opt,name=more_holders,json=moreHolders,proto3" json:"more_holders,omitempty"`
+	// The number of unacknowledged elements that are in batches (see Arm.prefetch). Their jobs might not have
+	// started, so count them as waiting if you stop workers once nothing is left.
+	Prefetched    int64 `protobuf:"varint,24,opt,name=prefetched,proto3" json:"prefetched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5318,6 +5321,13 @@ func (x *Description) GetMoreHolders() bool {
 		return x.MoreHolders
 	}
 	return false
+}
+
+func (x *Description) GetPrefetched() int64 {
+	if x != nil {
+		return x.Prefetched
+	}
+	return 0
 }
 
 // Party is a holder or a waiting call.
@@ -6597,7 +6607,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x03Ref\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04site\x18\x03 \x01(\tR\x04site\"\x8c\x06\n" +
+	"\x04site\x18\x03 \x01(\tR\x04site\"\xac\x06\n" +
 	"\vDescription\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -6622,7 +6632,10 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\tset_aside\x18\x14 \x01(\x03R\bsetAside\x127\n" +
 	"\fdead_letters\x18\x15 \x03(\v2\x14.coord.v1.DeadLetterR\vdeadLetters\x120\n" +
 	"\x06due_in\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\x05dueIn\x12!\n" +
-	"\fmore_holders\x18\x17 \x01(\bR\vmoreHolders\"\x8f\x05\n" +
+	"\fmore_holders\x18\x17 \x01(\bR\vmoreHolders\x12\x1e\n" +
+	"\n" +
+	"prefetched\x18\x18 \x01(\x03R\n" +
+	"prefetched\"\x8f\x05\n" +
 	"\x05Party\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1f\n" +

@@ -3723,6 +3723,13 @@ func (m *Description) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Prefetched != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Prefetched))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xc0
+	}
 	if m.MoreHolders {
 		i--
 		if m.MoreHolders {
@@ -5788,6 +5795,9 @@ func (m *Description) SizeVT() (n int) {
 	}
 	if m.MoreHolders {
 		n += 3
+	}
+	if m.Prefetched != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Prefetched))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -15096,6 +15106,25 @@ func (m *Description) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.MoreHolders = bool(v != 0)
+		case 24:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Prefetched", wireType)
+			}
+			m.Prefetched = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Prefetched |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -12,7 +12,7 @@ from coordd._core.calls import Call
 from coordd._core.messages import encode
 from coordd._core.operations import describe
 from coordd._core.waiting import Deadline
-from support import PATIENCE, Job, assert_blocked, async_until, backlog, in_event_loop, until
+from support import PATIENCE, Job, assert_blocked, async_until, backlog, buffered, in_event_loop, until
 from tap import ACK, NACK, RECEIVE
 
 pytestmark = pytest.mark.usefixtures("short_jobs")
@@ -90,7 +90,7 @@ def test_jobs_that_wait_behind_a_blocking_job_go_to_another_worker(client, name,
     jobs, blocked, proceed = backlog(client, name, 100), threading.Event(), threading.Event()
     worker = Job(work, name, handle)
     assert blocked.wait(PATIENCE)
-    until(lambda: jobs.qsize() == 91)
+    until(lambda: buffered(client, name) == 91)
     for value in range(9, 100):
         with jobs.get() as job:
             assert (job.value, job.attempt) == (value, 1)
@@ -104,13 +104,14 @@ async def test_the_idle_tasks_of_a_blocked_loop_collect_no_jobs(aclient, client,
     async def handle(job):
         if isinstance(job._grant, prefetch.Prefetched) and not blocked:
             blocked.append(job.value)
-            until(lambda: jobs.qsize() == 100 - len(begun) - 1)
+            until(lambda: buffered(client, name) == 100 - len(begun) - 1)
             time.sleep(0.05)
-            blocked.append(jobs.qsize() + len(begun) + 1)
+            blocked.append(buffered(client, name) + len(begun) + 1)
         begun.append(job.value)
 
     monkeypatch.setattr(prefetch, "_MAX_WAIT", 0.04)
-    jobs, begun, blocked = backlog(client, name, 100), [], []
+    backlog(client, name, 100)
+    begun, blocked = [], []
     await aclient.queue(name).work(handle, 8)
     assert blocked[1:] in ([], [100]) and sorted(begun) == list(range(100))
 
@@ -189,3 +190,57 @@ async def test_jobs_that_never_wait_let_other_tasks_run(aclient, client, name):
     await aclient.queue(name).work(handle)
     await async_until(lambda: not ticks)
     assert set(lags) == {1}
+
+
+def test_a_job_counts_the_waiting_jobs_exactly(client, name, tap):
+    def handle(job):
+        if job.value % 25 == 24:
+            sizes.append(jobs.qsize())
+
+    jobs, sizes = backlog(client, name, 100), []
+    jobs.work(handle)
+    assert sizes == [75, 50, 25, 0] and len(counts(tap)) >= 4
+
+
+def test_another_client_counts_prefetched_jobs_as_waiting(client, connect, name):
+    def handle(job):
+        if job.value == 5:
+            sizes.append(connect().queue(name).qsize())
+
+    sizes = []
+    backlog(client, name, 12).work(handle)
+    assert 7 <= sizes[0] <= 11  # the finished jobs may not be acknowledged yet
+
+
+def test_a_job_receives_the_next_element(client, name):
+    def handle(job):
+        values.append(job.value)
+        if job.value % 30 == 5:
+            with jobs.get(block=False) as second:
+                values.append(second.value)
+
+    jobs, values = backlog(client, name, 100), []
+    jobs.work(handle)
+    assert values == list(range(100))
+
+
+def test_finished_jobs_leave_room_for_a_put(client, name, caplog):
+    def handle(job):
+        if job.value >= 30:
+            stop.set()
+        elif job.value:
+            if job.value % 2:
+                assert not jobs.full()
+            jobs.put(30 + job.value, block=False)
+
+    jobs, stop = client.queue(name, 30), threading.Event()
+    jobs.send_all(range(30))
+    jobs.work(handle, stop=stop)
+    assert not caplog.text
+
+
+def test_jobs_that_keep_counting_are_not_prefetched(client, name, tap, monkeypatch):
+    monkeypatch.setattr(prefetch, "_WINDOW", 0.01)
+    jobs = backlog(client, name, 30)
+    jobs.work(lambda _: jobs.qsize())
+    assert not counts(tap)

@@ -9,7 +9,7 @@ import pytest
 
 import coordd
 from coordd._core.batches import Prefetched
-from support import PATIENCE, Job, assert_ends_quietly, backlog, in_event_loop, needs, renew_now, until
+from support import PATIENCE, Job, assert_ends_quietly, backlog, buffered, in_event_loop, needs, renew_now, until
 from support import work as until_lost
 from tap import ACK, NACK, RECEIVE
 
@@ -178,7 +178,7 @@ def test_a_stop_requeues_the_jobs_that_have_not_started(client, name, work, how)
     def handle(job):
         if job.value == 3:
             running.set()
-            until(lambda: jobs.qsize() == 26)  # while this job is running
+            until(lambda: buffered(client, name) == 26)  # while this job is running
             if how in ("grace", "close"):
                 until_lost(job)
 
@@ -189,7 +189,7 @@ def test_a_stop_requeues_the_jobs_that_have_not_started(client, name, work, how)
     if asyncio.iscoroutine(ending):
         asyncio.run(ending)
     assert type(worker.exception(PATIENCE)) is (coordd.ClientClosed if how == "close" else type(None))
-    until(lambda: jobs.qsize() == (27 if how in ("grace", "close") else 26))
+    until(lambda: buffered(client, name) == (27 if how in ("grace", "close") else 26))
     assert rest(jobs) == unharmed(3 if how in ("grace", "close") else 4, 30)
 
 

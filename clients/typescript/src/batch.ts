@@ -24,6 +24,8 @@ export class Batch {
   /** Resolves when all jobs are settled, and the session is back in the pool or closed. */
   readonly ended: Promise<void>;
   readonly received: Required<Prefetched> = { batch: [], attempts: [], token: "0", backlog: 0 };
+  /** The orders whose replies have not arrived. */
+  readonly requests = new Set<Promise<unknown>>();
   readonly #memory: BatchMemory;
   readonly #running = new Set<Slot>();
   readonly #delivery: string;
@@ -168,7 +170,10 @@ export class Batch {
   async #ask(order: BatchOrder): Promise<BatchReply> {
     const { session } = this;
     const sent = !session.loss();
-    const reply = await session.ask(order);
+    const request = session.ask(order);
+    this.requests.add(request);
+    const reply = await request;
+    this.requests.delete(request);
     const loss = session.loss(); // also gives notice if the thread has found the session to be over
     return reply ?? { failure: { message: session.explain(loss ?? "over"), inDoubt: sent } };
   }

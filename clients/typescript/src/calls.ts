@@ -10,6 +10,7 @@ import { Extras, makeRoom } from "./extras.js";
 import { inTime, LocalQueue, Turn } from "./local-queue.js";
 import { Group, type Line, Lines, type Member } from "./merging.js";
 import { Pool } from "./pool.js";
+import { Prefetchers } from "./prefetchers.js";
 import { type Description, duration, type Granted, type ObjectPage } from "./protocol.js";
 import { type Scope, Scopes } from "./scopes.js";
 import { type Session, SessionLost } from "./session.js";
@@ -54,6 +55,7 @@ export class Calls {
   readonly pool: Pool;
   /** The calls that use sessions only to be faster: merged permits and batches of jobs. */
   readonly extraSessions = new Extras();
+  readonly prefetchers = new Prefetchers();
   readonly #draining = new Cancellation();
   readonly #closed = new Cancellation();
   readonly #queues = new Map<string, LocalQueue>();

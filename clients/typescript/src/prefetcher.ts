@@ -12,6 +12,7 @@ const MIN_BACKLOG = 8;
 
 /** The window holds this many ms of work per unit of concurrency. Jobs that take longer are not prefetched. */
 const WINDOW_TIME = 10;
+const LONGEST_SAMPLE = 2 * WINDOW_TIME;
 const FIRST_WINDOW = 16;
 const MAX_WINDOW = 1024;
 
@@ -58,6 +59,21 @@ export class Prefetcher {
     return this.#requeues ?? this.#request?.ended;
   }
 
+  /** The batches' requests that are in flight. */
+  get requests(): Promise<unknown>[] {
+    return [...this.#batches.values().flatMap(({ requests }) => requests)];
+  }
+
+  /** The number of prefetched jobs that are running. */
+  get running(): number {
+    return this.#batches.values().reduce((sum, { running }) => sum + running, 0);
+  }
+
+  /** Whether the cluster might count any other job as prefetched, or one of those no longer. */
+  get busy(): boolean {
+    return this.#ready.length > 0 || this.requests.length > 0;
+  }
+
   /** Records the backlog that an ordinary delivery has reported. */
   delivered(backlog: number): void {
     this.#backlog = backlog >= MIN_BACKLOG;
@@ -65,7 +81,7 @@ export class Prefetcher {
 
   /** Records how long a job has taken. One slow job does not stop the prefetching. */
   finished(ms: number): void {
-    const sample = Math.min(ms, 2 * WINDOW_TIME);
+    const sample = Math.min(ms, LONGEST_SAMPLE);
     this.#duration = this.#duration === undefined ? sample : this.#duration + (sample - this.#duration) / 8;
   }
 
@@ -92,6 +108,12 @@ export class Prefetcher {
       if (this.#requeues === requeues) this.#requeues = undefined;
     });
     return (this.#requeues = requeues);
+  }
+
+  /** Like `recall`, but then continues as after a slow job, in case each job makes such a call. */
+  giveWay(): Promise<void> | undefined {
+    this.#duration = LONGEST_SAMPLE;
+    return this.recall();
   }
 
   /** Waits until the cluster has the outcome of every job. Call it once no job is running. */

@@ -96,6 +96,8 @@ export interface Description {
   limit: string;
   held: string;
   unacknowledged: string;
+  /** Nodes of 0.5.0 omit this. */
+  prefetched?: string;
 }
 
 export interface ObjectPage {

@@ -82,7 +82,7 @@ export class Queue<T = unknown> {
     const delay = durationOf("delay", options.delay ?? 0, 0, LONGEST_DELAY);
     const call = this.#sendCall(encode("the element", value), delay);
     call.subject = { kind: "chan", name: this.name, mode: "send" };
-    await this.#calls.change(Object.assign(call, waitOf(options))).catch(rethrow);
+    await this.#send(Object.assign(call, waitOf(options))).catch(rethrow);
   }
 
   /**
@@ -118,10 +118,15 @@ export class Queue<T = unknown> {
 
   async #sendBatch(elements: string[], delay: string | undefined, wait: Partial<Call>): Promise<number> {
     if (elements.length > 1) {
-      return (await this.#calls.change<{ sent: number }>({ ...this.#call("put into", "sendall", { elements, delay }), ...wait })).sent;
+      return (await this.#send<{ sent: number }>({ ...this.#call("put into", "sendall", { elements, delay }), ...wait })).sent;
     }
-    await this.#calls.change({ ...this.#sendCall(elements[0] as string, delay), ...wait });
+    await this.#send({ ...this.#sendCall(elements[0] as string, delay), ...wait });
     return 1;
+  }
+
+  #send<R>(call: Call): Promise<R> {
+    const send = (): Promise<R> => this.#calls.change(call);
+    return (call.timeout === 0 ? this.#calls.prefetchers.flush(this.name)?.then(send) : undefined) ?? send();
   }
 
   #sendCall(element: string, delay: string | undefined): Call {
@@ -139,7 +144,7 @@ export class Queue<T = unknown> {
     const options = check.options(given, ACQUIRE, extra);
     // Unlike `giveBack`, this does not make an aborted call wait for the cluster.
     const onSession: Call["onSession"] = (session, requestId) => void (session.unused = requestId);
-    return orNull(options.ifAvailable, this.#receive({ ...waitOf(options), onSession }));
+    return orNull(options.ifAvailable, this.#receiveNext({ ...waitOf(options), onSession }));
   }
 
   /**
@@ -160,6 +165,7 @@ export class Queue<T = unknown> {
     const [options, callback] = splitArguments(rest, ["concurrency", "signal", "grace", "maxWorkerBackoff", "prefetch"]);
     const { concurrency = 1, signal, grace, maxWorkerBackoff = 10_000 } = options;
     const worker = new Worker<T>(this.#calls, {
+      name: this.name,
       what: `queue ${JSON.stringify(this.name)}`,
       concurrency: check.integer("concurrency", concurrency, 1, MAX_CONCURRENCY),
       grace: graceOf(grace),
@@ -200,7 +206,7 @@ export class Queue<T = unknown> {
       let delivery: Delivery<T>;
       try {
         if (unsettled > 1) await this.#backOff(unsettled, signal);
-        delivery = await loop.retry(() => this.#receive({ signal, giveBack: true, onAccepted: loop.establish }));
+        delivery = await loop.retry(() => this.#receiveNext({ signal, giveBack: true, onAccepted: loop.establish }));
       } catch (error) {
         if (error instanceof QueueClosedError) return;
         throw error;
@@ -228,11 +234,22 @@ export class Queue<T = unknown> {
     return this.deliveries();
   }
 
-  /** Returns the number of elements waiting to be delivered, including delayed elements. */
+  /**
+   * Returns the number of elements waiting to be delivered, including delayed elements. An element that another client
+   * has prefetched counts until its job has finished.
+   */
   async size(...extra: []): Promise<number> {
     check.noMore(extra);
-    const channel = await this.#calls.describe("chan", this.name);
-    return channel ? Number(channel.held) - Number(channel.unacknowledged) : 0;
+    const { name } = this;
+    const { prefetchers } = this.#calls;
+    for (;;) {
+      const running = prefetchers.running(name);
+      await prefetchers.recall(name);
+      const { held = 0, unacknowledged = 0, prefetched = 0 } = (await this.#calls.describe("chan", name)) ?? {};
+      const waiting = Number(held) - Number(unacknowledged);
+      const isExact = !prefetchers.isBusy(name) && prefetchers.running(name) === running;
+      if (waiting > 0 || Number(prefetched) === 0 || isExact) return waiting + Math.max(Number(prefetched) - running, 0);
+    }
   }
 
   /** Closes the queue for all processes. Remaining elements can still be received. This method is idempotent. */
@@ -255,6 +272,11 @@ export class Queue<T = unknown> {
       dead_letter: deadLetter === undefined ? "" : check.name("deadLetter", deadLetter),
     };
     await this.#calls.change(this.#call("set the retry policy of", "setretrypolicy", { policy })).catch(rethrow);
+  }
+
+  /** Receives the next element, even if a worker of this client has prefetched it. */
+  #receiveNext(wait: Partial<Call>): Promise<Delivery<T>> {
+    return this.#calls.prefetchers.recall(this.name)?.then(() => this.#receive(wait)) ?? this.#receive(wait);
   }
 
   #receive(wait: Partial<Call>, fields: ReceiveFields = {}, onReceived: (received: Received) => void = ignore): Promise<Delivery<T>> {

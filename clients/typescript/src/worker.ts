@@ -31,6 +31,7 @@ export interface ReceiveFields {
 }
 
 export interface Work<T> {
+  name: string;
   what: string;
   concurrency: number;
   grace: number;
@@ -75,6 +76,7 @@ export class Worker<T> {
     const { calls } = this;
     calls.throwIfClosed();
     const forget = onAbort(signal, (reason) => this.#stop.abort(reason));
+    calls.prefetchers.queues.set(this.#prefetcher, this.work.name);
     try {
       await withSignals([signal, calls.draining], (taking) => calls.pending(taking, (signal) => this.#takeAll(signal)));
     } catch (error) {
@@ -87,6 +89,7 @@ export class Worker<T> {
       while (this.#running > 0) await this.#wakeup.wait();
       await this.#prefetcher.close();
       await calls.pool.requeued();
+      calls.prefetchers.queues.delete(this.#prefetcher);
       forget();
     }
   }

@@ -90,7 +90,8 @@ export async function startNode() {
     async leftIn(name) {
       await using client = new Client({ endpoints: endpoint });
       const [queue, stop, left] = [client.queue(name), new AbortController(), []];
-      const size = await queue.size();
+      const { held = 0, unacknowledged = 0 } = await describe("chan", name);
+      const size = held - unacknowledged;
       const note = ({ value, attempt }) => left.push(attempt === 1 ? value : `${value}, attempt ${attempt}`) === size && stop.abort();
       if (size > 0) await queue.work(stop, note);
       return left;

@@ -112,6 +112,43 @@ describe("a worker", { timeout: 120_000 }, () => {
     assert.deepEqual(seen, upTo(JOBS));
   });
 
+  test("lets a job count the waiting jobs exactly", async (t) => {
+    const [queue, wrong] = [await fill(connect(t), "counted", JOBS), []];
+    let left = JOBS;
+    await queue.work(async () => {
+      const size = --left % 50 === 0 ? await queue.size() : left;
+      if (size !== left) wrong.push({ size, left });
+    });
+    assert.deepEqual(wrong, []);
+  });
+
+  test("has its prefetched jobs counted as waiting by other clients", async (t) => {
+    const [queue, other] = [await fill(connect(t), "watched", JOBS), connect(t).queue("watched")];
+    let [left, seen] = [JOBS];
+    await other.size();
+    await queue.work(midBatch(async () => (seen = { left: --left, size: await other.size() }), () => left--));
+    assert(seen.size > seen.left, JSON.stringify(seen));
+  });
+
+  test("lets a job receive the next element", async (t) => {
+    const [queue, seen] = [await fill(connect(t), "paired", JOBS), []];
+    const see = ({ value }) => seen.push(value);
+    await queue.work(midBatch((job) => (see(job), queue.process(see)), see));
+    assert.deepEqual(seen, upTo(JOBS));
+  });
+
+  test("leaves the room of its finished jobs to a put", async (t) => {
+    const [queue, stop, errors] = [connect(t).queue("refilled", { capacity: JOBS }), new AbortController(), []];
+    await queue.sendAll(upTo(JOBS));
+    let room = -1;
+    const refill = async () => {
+      for (room++; room > 0; room--) await queue.put(-1, { timeout: 0 }).catch((error) => errors.push(error));
+      stop.abort();
+    };
+    await queue.work(stop, midBatch(refill, () => room++));
+    assert.deepEqual(errors, []);
+  });
+
   test("leaves its sessions to jobs that need them", async (t) => {
     let [full, later] = [false, undefined];
     const failures = events(t, "failed");

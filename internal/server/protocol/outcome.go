@@ -186,6 +186,7 @@ func EncodeDescription(d *machine.Description) *coordv1.Description {
 		MoreHolders:    d.MoreHolders,
 		Revision:       d.Revision,
 		Unacknowledged: d.Unacked,
+		Prefetched:     d.Prefetched,
 		Bytes:          d.Bytes,
 		Codec:          d.Codec,
 		State:          coordv1.ObjectState(d.State),

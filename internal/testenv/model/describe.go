@@ -250,6 +250,7 @@ func (m *Model) describeChan(d *machine.Description) {
 	}
 	d.Stored, d.Limit, d.Held, d.Unacked = true, ch.Capacity, int64(len(ch.Elements)), ch.unacked()
 	d.Resized, d.Policy, d.Aside = ch.resized, ch.Policy, int64(len(ch.aside()))
+	d.Prefetched = int64(len(ch.where(func(e *Element) bool { return e.holder != nil && slices.ContainsFunc(e.holder.Arms, isPrefetch) })))
 	if delayed := ch.delayed(); len(delayed) > 0 {
 		d.Delayed, d.DueIn = int64(len(delayed)), m.until(delayed[0].due)
 	}

@@ -121,7 +121,7 @@ class Batch:
         # Only the client's thread assigns these fields.
         self._added = Flag()
         self._flushed: Flag | None = None  # exists while there are calls to make
-        self._open = set(range(len(self.elements)))  # the indexes without an outcome
+        self.open = set(range(len(self.elements)))  # the indexes without an outcome
         self._unreported = False  # the cluster may have missed an outcome
         self._has_unreported_failure = False
         # Like a block, a batch keeps its hold when the client closes, and it can still make calls.
@@ -156,7 +156,7 @@ class Batch:
     async def serve(self) -> None:
         """Make the calls, and end the hold with its last element."""
         try:
-            while self._open:
+            while self.open:
                 self._added = Flag()
                 was_idle = not (self._acks or self._reports)
                 if was_idle:
@@ -183,7 +183,7 @@ class Batch:
     async def _send(self, reports: list[_Report]) -> None:
         path, fields = reports[0].path, reports[0].fields
         # A job that is interrupted while it waits for its call reports its element a second time.
-        indexes = self._open & set[int]().union(*(report.indexes for report in reports))
+        indexes = self.open & set[int]().union(*(report.indexes for report in reports))
         error = await self._call(path, fields, sorted(indexes)) if indexes else None
         for report in reports:
             report.error = error
@@ -210,20 +210,20 @@ class Batch:
         """Note that a report's elements have their outcome, whether the cluster knows it or not."""
         if report.job:
             report.job.end()  # before the session is reused or dropped, which would look like a loss
-        if report.error and (indexes := self._open.intersection(report.indexes)):
+        if report.error and (indexes := self.open.intersection(report.indexes)):
             self._unreported = True
             self._has_unreported_failure |= report.path == _NACK and report.fields is not _UNUSED
             if report.path == _ACK and not report.job:
                 cause = str(report.error).removeprefix(f"{self.hold.what}: ")
                 self.hold.link.log.report("failed", object=self.hold.what, reason=(
                     f"could not acknowledge {len(indexes)} finished job(s), which may run again: {cause}"))
-        self._open.difference_update(report.indexes)
+        self.open.difference_update(report.indexes)
 
     def _end(self) -> None:
         hold = self.hold
-        if self._open or self._unreported:
+        if self.open or self._unreported:
             # Without `unused`, the cluster delivers the elements one by one, so that the next failure counts.
-            hold.session.unused = "" if self._open or self._has_unreported_failure else hold.request_id
+            hold.session.unused = "" if self.open or self._has_unreported_failure else hold.request_id
             hold.abandon()
         else:
             self._calls.finish(hold)

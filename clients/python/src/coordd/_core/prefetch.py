@@ -97,18 +97,29 @@ class Prefetcher:
         run.recalled.set()
         return run.done
 
+    def give_way(self) -> Flag | None:
+        """Like `recall`, but then continue as after a slow job, in case each job makes such a call."""
+        self._average = _LONGEST_SAMPLE
+        return self.recall()
+
     def suspend(self) -> None:
         """Leave the quotas to the jobs for a while, because each batch needs a session."""
         self._suspension = Deadline(_SUSPENSION)
 
     def is_busy(self) -> bool:
         """Report whether the client has yet to acknowledge or requeue a job that is not running."""
-        return bool((run := self._run) and not run.done.is_set) or any(each.is_busy() for each in list(self._batches))
+        return bool((run := self._run) and not run.done.is_set) or self.is_reporting()
+
+    def is_reporting(self) -> bool:
+        """Report whether an outcome has yet to reach the cluster."""
+        return any(batch.is_busy() for batch in list(self._batches))
+
+    def held(self) -> int:
+        """Return the number of elements whose outcome the cluster has not confirmed."""
+        return sum(len(batch.open) for batch in list(self._batches))
 
     async def flush(self) -> None:
-        """Requeue the jobs that have not started, and wait for all calls. Use the client's thread."""
-        if requeued := self.recall():
-            await requeued.wait()
+        """Wait until the outcomes so far have reached the cluster. Use the client's thread."""
         for batch in list(self._batches):
             await batch.flush()
 

@@ -52,7 +52,7 @@ class Queue(_signatures.Queue):
         while True:
             try:
                 delivery = self._receive(
-                    lambda calls: retrier.run(calls, lambda: self._channel.get(calls, Deadline(None))))
+                    lambda calls: retrier.run(calls, lambda: self._channel.get_next(calls, Deadline(None))))
             except QueueClosed:
                 return
             yield delivery
@@ -128,11 +128,14 @@ class Queue(_signatures.Queue):
             raise
 
     def qsize(self) -> int:
-        """Return the number of items that are ready to be received."""
+        """Return the number of items that are ready to be received.
+
+        An item that another client has prefetched counts until its job has finished.
+        """
         return run(self._runner, self._channel.size)
 
     def empty(self) -> bool:
-        """Return True if no item is ready to be received."""
+        """Return True if `qsize` is 0."""
         return self.qsize() == 0
 
     def full(self) -> bool:
@@ -186,7 +189,7 @@ class Queue(_signatures.Queue):
 
     def _get(self, timeout: float | None) -> Delivery:
         deadline = Deadline(timeout)
-        return self._receive(lambda calls: self._channel.get(calls, deadline))
+        return self._receive(lambda calls: self._channel.get_next(calls, deadline))
 
     def _receive(self, get: Callable[[Calls], Coroutine[Any, Any, Grant | None]]) -> Delivery:
         grant = run(self._runner, get, Subject("chan", self.name, "receive"))
