@@ -64,6 +64,18 @@ func TestRejectionNeedsAFullClass(t *testing.T) {
 	}
 }
 
+func TestOpAfterTheHandlerKeepsItsClass(t *testing.T) {
+	o := New(ReportTime, nil)
+	s := &stream{oracle: o, sessions: map[uint32]*session{}}
+	s.receive(0, 0, &coordv1.AttachRequest{Frame: &coordv1.AttachRequest_Attach{Attach: &coordv1.Attach{Instance: 7, Epoch: 1}}})
+	s.close()
+	send := &coordv1.Op{Seq: 1, Op: &coordv1.Op_SendAll{SendAll: &coordv1.SendAll{}}}
+	s.receive(0, 0, &coordv1.AttachRequest{Frame: &coordv1.AttachRequest_Ops{Ops: &coordv1.Ops{Ops: []*coordv1.Op{send}}}})
+	if r := o.requests[requestKey{instance: 7, epoch: 1, seq: 1}]; r == nil || r.class != payloads || o.now != (usage{}) {
+		t.Errorf("the request is %+v, and the usage is %+v; want a payload that uses nothing", r, o.now)
+	}
+}
+
 func TestFreedSpaceExcusesOnlyRecentRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, _ := settled(capacity.Memory, 100)

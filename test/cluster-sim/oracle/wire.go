@@ -226,10 +226,13 @@ func (o *Oracle) beginCall(m proto.Message) (finish func(error)) {
 type stream struct {
 	grpc.ServerStream
 	oracle   *Oracle
-	sessions map[uint32]*session // by substream; guarded by Oracle.mu; nil once the handler has returned
+	sessions map[uint32]*session // by substream; guarded by Oracle.mu
+	closed   bool                // the handler has returned; guarded by Oracle.mu
 }
 
+// A session stays on record after its end, because a node can still propose a frame that it was reading at that time.
 type session struct {
+	ended           bool
 	opened          time.Time
 	instance, epoch uint64
 	cost            int64
@@ -261,7 +264,7 @@ func (s *stream) receive(id uint32, cost int64, frame *coordv1.AttachRequest) {
 	o := s.oracle
 	var on *session
 	o.update(func() {
-		if a := frame.GetAttach(); a != nil && s.sessions != nil && s.sessions[id] == nil {
+		if a := frame.GetAttach(); a != nil && !s.closed && s.sessions[id] == nil {
 			s.sessions[id] = &session{opened: time.Now(), instance: a.GetInstance(), epoch: a.GetEpoch(), cost: cost + recordSize}
 			o.now.open[coordination] += cost + recordSize
 		}
@@ -273,7 +276,7 @@ func (s *stream) receive(id uint32, cost int64, frame *coordv1.AttachRequest) {
 		}
 		r := o.arrive(requestKey{instance: on.instance, epoch: on.epoch, seq: op.GetSeq()}, contentOf(op))
 		o.update(func() {
-			if on.ops = append(on.ops, r); s.sessions[id] != on {
+			if on.ops = append(on.ops, r); on.ended {
 				o.settle(r)
 			}
 		})
@@ -304,12 +307,12 @@ func (s *stream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
-// end forgets a session, and returns it or nil.
+// end returns the session that it ends, or nil.
 func (s *stream) end(id uint32) (ended *session) {
 	s.oracle.update(func() {
-		if ended = s.sessions[id]; ended != nil {
-			s.release(ended)
-			delete(s.sessions, id)
+		if on := s.sessions[id]; on != nil && !on.ended {
+			s.release(on)
+			ended = on
 		}
 	})
 	return ended
@@ -318,15 +321,18 @@ func (s *stream) end(id uint32) (ended *session) {
 func (s *stream) close() {
 	s.oracle.update(func() {
 		for _, on := range s.sessions {
-			s.release(on)
+			if !on.ended {
+				s.release(on)
+			}
 		}
-		s.sessions = nil
+		s.closed = true
 	})
 }
 
 // release requires Oracle.mu.
 func (s *stream) release(on *session) {
 	s.oracle.now.open[coordination] -= on.cost
+	on.ended = true
 	for _, r := range on.ops {
 		s.oracle.settle(r)
 	}
