@@ -129,7 +129,7 @@ func (p *prefetcher) refill() {
 	if p.backlog <= 0 || mean == 0 {
 		return
 	}
-	window := min(int(int64(prefetchWork)/mean)*p.concurrency, p.limit, core.MaxBatch, core.MaxBatchBytes/(p.jobBytes+1))
+	window := min(int(int64(prefetchWork)/mean)*p.concurrency, p.limit, core.MaxBatch, core.MaxPrefetchBytes/(p.jobBytes+1))
 	if window == 0 || p.waiting > window/2 || s.isDraining || s.unusable != nil || p.ctx.Err() != nil {
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -449,4 +450,22 @@ func TestCallsOnTheChannelHidePrefetching(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLargeJobsArePrefetchedByTheMebibyte(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		const n = 100
+		jobs := client.NewChan[string](cluster.Dial(), "jobs", n)
+		must(jobs.SendAll(t.Context(), slices.Values(slices.Repeat([]string{strings.Repeat("x", 60_000)}, n))))(t)
+		jobs.Close()
+		holds := map[string]int{}
+		testenv.Must(t, jobs.Work(t.Context(), 1, func(ctx context.Context, _ *client.Delivery[string]) error {
+			holds[string(client.LineageFrom(ctx)[0])]++
+			return nil
+		}))
+		// Each batch refills half of a window of 17 jobs.
+		if sizes := slices.Collect(maps.Values(holds)); len(sizes) > 2+n/8 || slices.Max(sizes) > 17 {
+			t.Errorf("the jobs came in batches of %v", sizes)
+		}
+	})
 }
