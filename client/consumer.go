@@ -123,7 +123,7 @@ func (s *consumer[T]) takeAny(ch *Chan[T], priority int) (*Delivery[T], error) {
 		return nil, err
 	}
 	if backingOff, _ := s.pace.state(); !backingOff {
-		s.ahead.noteBacklog(s.receive.request, s.receive.backlog)
+		s.ahead.noteBacklog(s.receive.request, s.receive.backlog, s.receive.size)
 	}
 	return s.accept(job, s.pace.admit(job.Attempt)), nil
 }

@@ -27,6 +27,11 @@ const (
 	// maxAckDelay is how long an acknowledgement waits for the next prefetch, whose commit it can share.
 	maxAckDelay = prefetchWork
 
+	// maxTransfer is how long a window may take to arrive, unless it has at most minWindowBytes. On a slow network, larger
+	// batches would keep jobs from other workers, and delay the renewals behind them.
+	maxTransfer    = 250 * time.Millisecond
+	minWindowBytes = 2 * core.MaxElement
+
 	minBacklog    = 8 // for a shorter backlog, the extra requests cost more than they save
 	firstPrefetch = 16
 )
@@ -53,7 +58,7 @@ type prefetcher struct {
 	backlog  int             // the cluster's latest estimate, minus what has been requested since
 	queue    []*batch        // batches with jobs that have not started, oldest first
 	waiting  int             // number of those jobs
-	jobBytes int             // average size in the latest batch
+	fitting  int             // how many jobs like the latest ones may be in transit
 	limit    int             // on waiting; doubles whenever a consumer has to wait, so that little is requeued
 	finished []*batch        // batches with acknowledgements that have not been sent
 	ackTimer *time.Timer     // sends them
@@ -109,14 +114,21 @@ func (p *prefetcher) observe(d time.Duration) {
 	p.jobTime.Store(max(1, mean+(int64(min(d, longestSample))-mean)/weight))
 }
 
-// noteBacklog starts to prefetch if the ordinary receive r has reported a long enough backlog.
-func (p *prefetcher) noteBacklog(r *acquireRequest, backlog int) {
+// numFitting returns how many jobs may be in transit, given that n jobs of this total size took so long to arrive.
+func numFitting(n, size int, took time.Duration) int {
+	budget := min(max(float64(size)*float64(maxTransfer)/float64(took+1), minWindowBytes), core.MaxPrefetchBytes)
+	return int(budget) * n / (size + 1)
+}
+
+// noteBacklog starts to prefetch if the ordinary receive r has reported a long enough backlog with a job of this size.
+func (p *prefetcher) noteBacklog(r *acquireRequest, backlog, size int) {
 	if backlog < minBacklog || r.ahead == nil {
 		return
 	}
 	p.locked(func() {
 		if len(p.queue) == 0 {
 			p.request, p.backlog, p.limit = r, backlog, max(p.limit, firstPrefetch, p.concurrency)
+			p.fitting = numFitting(1, size, maxTransfer)
 			p.refill()
 		}
 	})
@@ -129,13 +141,14 @@ func (p *prefetcher) refill() {
 	if p.backlog <= 0 || mean == 0 {
 		return
 	}
-	window := min(int(int64(prefetchWork)/mean)*p.concurrency, p.limit, core.MaxBatch, core.MaxPrefetchBytes/(p.jobBytes+1))
+	window := min(int(int64(prefetchWork)/mean)*p.concurrency, p.limit, core.MaxBatch, p.fitting)
 	if window == 0 || p.waiting > window/2 || s.isDraining || s.unusable != nil || p.ctx.Err() != nil {
 		return
 	}
 	r := *p.request
 	r.wait, r.open = proto.CloneOf(r.wait), p.open
-	b := &batch{hold: newHold(s, &r, origin{ctx: p.ctx}), ahead: p, arrived: make(chan struct{}), size: min(window-p.waiting, p.backlog)}
+	b := &batch{hold: newHold(s, &r, origin{ctx: p.ctx}), ahead: p, arrived: make(chan struct{}), asked: time.Now()}
+	b.size = min(window-p.waiting, p.backlog)
 	r.wait.Try, r.wait.Arms[0].Prefetch, b.hold.batch = true, int32(b.size), b
 	b.hold.call.finished = func(clientsession.Event) { p.arrive(b, nil) } // in case nothing was granted
 	p.queue, p.waiting, p.backlog = append(p.queue, b), p.waiting+b.size, p.backlog-b.size
@@ -182,7 +195,7 @@ func (p *prefetcher) arrive(b *batch, out *coordv1.Outcome) {
 	}
 	p.waiting += n - b.size
 	b.outcome, b.size, b.open, b.members = out, n, n, make([]*hold, 0, n)
-	p.backlog, p.jobBytes = int(out.GetBacklog()), out.SizeVT()/n
+	p.backlog, p.fitting = int(out.GetBacklog()), numFitting(n, out.SizeVT(), time.Since(b.asked))
 	b.overdue = time.AfterFunc(maxPrefetchWait, p.stop)
 	close(b.arrived)
 }

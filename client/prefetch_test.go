@@ -463,8 +463,8 @@ func TestLargeJobsArePrefetchedByTheMebibyte(t *testing.T) {
 			holds[string(client.LineageFrom(ctx)[0])]++
 			return nil
 		}))
-		// Each batch refills half of a window of 17 jobs.
-		if sizes := slices.Collect(maps.Values(holds)); len(sizes) > 2+n/8 || slices.Max(sizes) > 17 {
+		// The first batch has 128 KiB. The later ones each refill half of a window of 17 jobs.
+		if sizes := slices.Collect(maps.Values(holds)); len(sizes) > 4+n/8 || slices.Max(sizes) > 17 || !slices.Contains(sizes, 2) {
 			t.Errorf("the jobs came in batches of %v", sizes)
 		}
 	})

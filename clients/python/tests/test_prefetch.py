@@ -71,12 +71,14 @@ def test_one_stall_does_not_end_prefetching(client, name, monkeypatch):
     assert verdicts == [True] * 5 + [False]
 
 
-def test_the_window_of_large_elements_is_about_a_mebibyte(client, name, tap):
+@pytest.mark.parametrize("transfer, most", [(3600, range(8, 18)), (1e-6, [2])], ids=["fast", "slow"])
+def test_the_window_of_large_elements_follows_the_network(client, name, tap, monkeypatch, transfer, most):
+    monkeypatch.setattr(prefetch, "_MAX_TRANSFER", transfer)
     (jobs := client.queue(name)).send_all(["x" * 60_000] * 100)
     jobs.close()
     sizes = []
     jobs.work(lambda job: sizes.append(len(job.value)))
-    assert sizes == [60_000] * 100 and 0 < max(counts(tap)) <= 17
+    assert sizes == [60_000] * 100 and counts(tap)[0] == 2 and max(counts(tap)) in most
 
 
 def test_jobs_that_wait_behind_a_blocking_job_go_to_another_worker(client, name, work, monkeypatch):

@@ -9,6 +9,7 @@ import type { BatchFailure, BatchOrder, BatchReply } from "./batch-thread.js";
 import type { Call, HoldSession } from "./call.js";
 import type { Calls } from "./calls.js";
 import { Cancellation, onAbort } from "./cancellation.js";
+import { monotonic } from "./clock.js";
 import type { Deadline, Loss } from "./deadline.js";
 import { Delivery, valueOf } from "./delivery.js";
 import { CoorddError, RefusedError, UnavailableError } from "./errors.js";
@@ -24,6 +25,8 @@ export class Batch {
   /** Resolves when all jobs are settled, and the session is back in the pool or closed. */
   readonly ended: Promise<void>;
   readonly received: Required<Prefetched> = { batch: [], attempts: [], token: "0", backlog: 0 };
+  /** How many ms the response took. */
+  transferTime = 0;
   /** The orders whose replies have not arrived. */
   readonly requests = new Set<Promise<unknown>>();
   readonly #memory: BatchMemory;
@@ -50,7 +53,9 @@ export class Batch {
     this.#delivery = String(loan.requests + 1);
     session.receives = true;
     session.keep = (timedOut) => this.#keep(timedOut);
+    const asked = monotonic();
     this.arrived = this.#ask({ type: "prefetch", loan, memory: this.#memory.buffer, fields }).then(({ received }) => {
+      this.transferTime = monotonic() - asked;
       this.#token = BigInt(Object.assign(this.received, received).token);
     });
     this.ended = this.#run();

@@ -16,8 +16,12 @@ const LONGEST_SAMPLE = 2 * WINDOW_TIME;
 const FIRST_WINDOW = 16;
 const MAX_WINDOW = 1024;
 
-/** In characters of base64, which encode 1 MiB. */
+/** In characters of base64, which encode 128 KiB and 1 MiB. */
+const MIN_WINDOW_SIZE = (4 / 3) * 2 ** 17;
 const MAX_WINDOW_SIZE = (4 / 3) * 2 ** 20;
+
+/** How many ms a window above the minimum size may take to arrive. */
+const MAX_TRANSFER = 250;
 
 /** With this many batches that have no running job, the acknowledgements are not keeping up. */
 const MAX_IDLE_BATCHES = 8;
@@ -37,8 +41,8 @@ export class Prefetcher {
   #backlog = false;
   /** The moving average of the jobs' duration, in ms. */
   #duration: number | undefined;
-  /** The average size of the latest batch's elements. */
-  #size = 1;
+  /** How many jobs like the latest ones may be in transit. */
+  #fitting = 0;
   /** The window of the latest request. */
   #window = 0;
   /** Limits the window, and doubles with each request. */
@@ -74,9 +78,10 @@ export class Prefetcher {
     return this.#ready.length > 0 || this.requests.length > 0;
   }
 
-  /** Records the backlog that an ordinary delivery has reported. */
-  delivered(backlog: number): void {
+  /** Records the backlog that an ordinary delivery has reported, and the size of its element. */
+  delivered(backlog: number, size: number): void {
     this.#backlog = backlog >= MIN_BACKLOG;
+    this.#fitting = fitting(1, size, MAX_TRANSFER);
   }
 
   /** Records how long a job has taken. One slow job does not stop the prefetching. */
@@ -125,7 +130,7 @@ export class Prefetcher {
   #refill(): void {
     const duration = this.#duration ?? Infinity;
     if (duration >= WINDOW_TIME) return;
-    const window = Math.min(this.#limit, (this.concurrency * WINDOW_TIME) / duration, MAX_WINDOW, MAX_WINDOW_SIZE / this.#size);
+    const window = Math.min(this.#limit, (this.concurrency * WINDOW_TIME) / duration, MAX_WINDOW, this.#fitting);
     let waiting = 0;
     for (const { batch } of this.#ready) waiting += batch.waiting;
     if (waiting > Math.min(window, this.#window) / 2) return;
@@ -159,8 +164,14 @@ export class Prefetcher {
     if (batch.waiting === 0) return batch.recall();
     const { batch: elements, backlog } = batch.received;
     this.#backlog = backlog > 0;
-    this.#size = elements.reduce((sum, { length }) => sum + length, 1) / elements.length;
+    this.#fitting = fitting(elements.length, elements.reduce((sum, { length }) => sum + length, 0), batch.transferTime);
     // The thread requeues the jobs at this time anyway. The timer frees the session even if no job slot becomes free.
     this.#ready.push({ batch, timer: setTimeout(() => void this.recall(), MAX_WAIT).unref() });
   }
+}
+
+/** Returns how many jobs may be in transit, given that so many jobs of this total size took so many ms to arrive. */
+function fitting(count: number, size: number, ms: number): number {
+  const budget = Math.min(Math.max((size * MAX_TRANSFER) / (ms || Number.EPSILON), MIN_WINDOW_SIZE), MAX_WINDOW_SIZE);
+  return Math.floor((budget * count) / (size + 1));
 }

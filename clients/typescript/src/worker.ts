@@ -158,10 +158,10 @@ export class Worker<T> {
   /** Receives an element. If the backoff does not admit it, the element goes back to the queue and the result is undefined. */
   async #receive(call: Partial<Call>, freshOnly: boolean): Promise<Admitted<T> | undefined> {
     const received = { attempt: 1, admitted: false };
-    const onReceived = ({ attempt, backlog = 0 }: Received): void => {
+    const onReceived = ({ element, attempt, backlog = 0 }: Received): void => {
       received.attempt = Number(attempt);
       received.admitted = this.#pacer.admit(received.attempt, freshOnly);
-      if (this.work.prefetch) this.#prefetcher.delivered(backlog);
+      if (this.work.prefetch) this.#prefetcher.delivered(backlog, element.length);
     };
     const fields: ReceiveFields = { priority: this.#pacer.interval > 0 ? LOWEST_PRIORITY : undefined, fresh_only: freshOnly || undefined };
     try {

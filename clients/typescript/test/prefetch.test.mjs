@@ -22,20 +22,20 @@ test("no job can both start and be requeued", () => {
 
 describe("the window", () => {
   /** Returns the sizes of the first requests of a worker whose batches arrive at once. */
-  async function requestsOf({ concurrency = 1, durations = [0.001], backlog = 8, element = "MQ==", ends = true, recallAfter }) {
+  async function requestsOf({ concurrency = 1, durations = [0.001], backlog = 8, element = "MQ==", ends = true, recallAfter, transferTime = 1 }) {
     const counts = [];
     const calls = { pool: { take: async () => ({}) }, extraSessions: { admit: () => new AbortController().signal } };
     const prefetcher = new Prefetcher(calls, concurrency, (_, waiting) => {
       counts.push(waiting);
       const received = { batch: Array(waiting).fill(element), backlog: 1 };
-      return { waiting, received, running: 0, ended: new Promise((resolve) => ends && resolve()), recall() {}, start() { return this.waiting--; } };
+      return { waiting, received, transferTime, running: 0, ended: new Promise((resolve) => ends && resolve()), recall() {}, start() { return this.waiting--; } };
     });
     durations.forEach((ms) => prefetcher.finished(ms));
-    prefetcher.delivered(backlog);
+    prefetcher.delivered(backlog, element.length);
     for (let started = 0; counts.length < 10; await prefetcher.pending) {
       const job = prefetcher.next();
       if (!job && !prefetcher.pending) break;
-      if (job && ++started % recallAfter === 0) await prefetcher.recall().then(() => prefetcher.delivered(backlog));
+      if (job && ++started % recallAfter === 0) await prefetcher.recall().then(() => prefetcher.delivered(backlog, element.length));
     }
     await prefetcher.recall();
     return counts;
@@ -46,7 +46,8 @@ describe("the window", () => {
     ["starts at the concurrency", { concurrency: 600 }, [600, 724, ...Array(8).fill(512)]],
     ["shrinks to half of the jobs between two recalls", { concurrency: 600, recallAfter: 100 }, [600, 50, 75, 150, 50, 75, 150, 50, 75, 150]],
     ["holds 10 ms of work per slot", { concurrency: 2, durations: [2] }, [10, ...Array(9).fill(5)]],
-    ["holds 1 MiB", { element: "x".repeat(80_000) }, [16, 10, ...Array(8).fill(10)]],
+    ["holds 1 MiB", { element: "x".repeat(80_000) }, [2, 16, ...Array(8).fill(9)]],
+    ["holds 128 KiB on a slow network", { element: "x".repeat(80_000), transferTime: 1000 }, [2, ...Array(9).fill(1)]],
     ["survives one slow job", { durations: [0, 10_000] }, [4, ...Array(9).fill(2)]],
     ["stays empty for slow jobs", { durations: [10] }, []],
     ["stays empty until a job has finished", { durations: [] }, []],

@@ -7,21 +7,24 @@ from functools import partial
 from itertools import repeat
 
 from ..errors import Error, Refused
+from . import native
 from .backoff import Backoff
 from .batches import Batch, Prefetched
 from .calls import Calls, Link
+from .messages import Json
 from .operations import MAX_BATCH, Channel
 from .waiting import Deadline, Flag, Stopped, Wait, within
 
 _MIN_BACKLOG = 8
 _FIRST_WINDOW = 16
-_MAX_WINDOW_SIZE = (4 << 20) // 3  # characters of base64
+_MIN_WINDOW_SIZE, _MAX_WINDOW_SIZE = (512 << 10) // 3, (4 << 20) // 3  # characters of base64
 _SAMPLE_WEIGHT = 1 / 8
 
 # Seconds.
 _WINDOW = 0.01  # of work per unit of concurrency
 _LONGEST_SAMPLE = 0.02  # so that one stall does not turn prefetching off
 _MAX_WAIT = 0.04  # of a job that has not started
+_MAX_TRANSFER = 0.25  # of a window above the minimum size
 _SUSPENSION = 60.0
 
 
@@ -45,14 +48,16 @@ class Prefetcher:
         self._link, self._stop, self._backoff, self._concurrency = link, stop, backoff, concurrency
         self._average: float | None = None  # the duration of a job; a race between threads loses only a sample
         self._offer: Channel | None = None  # if its last delivery has reported a backlog
+        self._offered_size = 0  # of that delivery's element
         self._suspension = Deadline(0)
         self._run: _Run | None = None
         self._batches: set[Batch] = set()
         stop.listen(self.recall)
 
-    def offer(self, channel: Channel, backlog: int) -> None:
+    def offer(self, channel: Channel, delivery: Json) -> None:
         """Record the backlog of an ordinary delivery."""
-        self._offer = channel if backlog >= _MIN_BACKLOG else None
+        self._offered_size = len(delivery.get("element", ""))
+        self._offer = channel if int(delivery.get("backlog", 0)) >= _MIN_BACKLOG else None
 
     def record(self, seconds: float) -> None:
         """Record the duration of a job."""
@@ -128,13 +133,14 @@ class Prefetcher:
         return is_short and not (self._backoff.interval or self._stop.is_set) and self._suspension.left() <= 0
 
     async def _prefetch(self, run: _Run, channel: Channel) -> None:
-        limit = max(_FIRST_WINDOW, self._concurrency)
+        limit = min(max(_FIRST_WINDOW, self._concurrency), _fitting(1, self._offered_size, _MAX_TRANSFER))
         while self._is_worthwhile() and not run.recalled.is_set:
             window = int(min(limit, MAX_BATCH, _WINDOW * self._concurrency / (self._average or 1e-9)))
+            asked = native.monotonic()
             batch = await self._fetch(run, channel, max(window - len(run.ready), 1))
             if not batch or not batch.hold.answer.get("backlog"):
                 break
-            fitting = max(_MAX_WINDOW_SIZE * len(batch.elements) // (sum(map(len, batch.elements)) + 1), 1)
+            fitting = _fitting(len(batch.elements), sum(map(len, batch.elements)), native.monotonic() - asked)
             limit = min(2 * limit, MAX_BATCH, fitting)
             await _await_low(run, min(window, limit) // 2)
         await _await_low(run, 0)
@@ -161,6 +167,12 @@ class Prefetcher:
         keeper.spawn(batch.serve())
         run.arrived.set()
         return batch
+
+
+def _fitting(count: int, size: int, seconds: float) -> int:
+    """Return how many jobs may be in transit, given that so many jobs of this total size took that long to arrive."""
+    budget = min(max(size * _MAX_TRANSFER / (seconds or 1e-9), _MIN_WINDOW_SIZE), _MAX_WINDOW_SIZE)
+    return int(budget) * count // (size + 1)
 
 
 async def _await_low(run: _Run, mark: int) -> None:
