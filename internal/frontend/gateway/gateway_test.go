@@ -271,7 +271,7 @@ func TestRequestIsTranslated(t *testing.T) {
 		wantBody(t, request(t, g, http.MethodGet, "/v1/objects:describe?kind="+kind+"&name=a%2Fb", ""),
 			`{"description":{"kind":"KIND_LOCK","name":"a/b","index":"0","holders":[],"waiters":[],"waiting":"0","limit":"0","held":"0","revision":"1152921504606846976",`+
 				`"unacknowledged":"0","bytes":"0","codec":"","state":"OBJECT_STATE_UNSPECIFIED","stored":false,`+
-				`"tokens":0,"reserved":"0","delayed":"0","set_aside":"0","dead_letters":[],"more_holders":false}}`)
+				`"tokens":0,"reserved":"0","delayed":"0","set_aside":"0","dead_letters":[],"more_holders":false,"prefetched":"0"}}`)
 	}
 }
 
