@@ -164,8 +164,8 @@ func TestVectorsCoverRules(t *testing.T) {
 	for _, m := range regexp.MustCompile(`\*\*(K\d+)\.\*\*`).FindAllSubmatch(page, -1) {
 		documented[string(m[1])] = true
 	}
-	// Each client tests these rules itself. K29 needs TLS, and K34 depends on timing; see TestStandbyConnection and prefetch_test.go.
-	for _, rule := range []string{"K11", "K12", "K13", "K15", "K16", "K17", "K19", "K20", "K21", "K22", "K23", "K24", "K25", "K26", "K29", "K34"} {
+	// Each client tests these rules itself. K29 needs TLS (see TestStandbyConnection), and K34 and K35 depend on timing.
+	for _, rule := range []string{"K11", "K12", "K13", "K15", "K16", "K17", "K19", "K20", "K21", "K22", "K23", "K24", "K25", "K26", "K29", "K34", "K35"} {
 		named[rule] = true
 	}
 	for _, v := range readVectors(t) {

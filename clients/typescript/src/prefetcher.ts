@@ -6,6 +6,7 @@ import type { Calls } from "./calls.js";
 import { Cancellation, onAbort, type Signal } from "./cancellation.js";
 import { clearTimeout, setTimeout } from "./clock.js";
 import { isRefusal } from "./errors.js";
+import type { Prefetching } from "./prefetchers.js";
 import { ignore } from "./waiting.js";
 
 const MIN_BACKLOG = 8;
@@ -29,7 +30,7 @@ const MAX_IDLE_BATCHES = 8;
 /** Sends a prefetch request in a session. */
 export type Prefetch = (session: Batch["session"], count: number) => Batch;
 
-export class Prefetcher {
+export class Prefetcher implements Prefetching {
   /** The batches that have not ended. */
   readonly #batches = new Set<Batch>();
   /** Those that have waiting jobs, in order. */
@@ -63,17 +64,14 @@ export class Prefetcher {
     return this.#requeues ?? this.#request?.ended;
   }
 
-  /** The batches' requests that are in flight. */
   get requests(): Promise<unknown>[] {
     return [...this.#batches.values().flatMap(({ requests }) => requests)];
   }
 
-  /** The number of prefetched jobs that are running. */
   get running(): number {
     return this.#batches.values().reduce((sum, { running }) => sum + running, 0);
   }
 
-  /** Whether the cluster might count any other job as prefetched, or one of those no longer. */
   get busy(): boolean {
     return this.#ready.length > 0 || this.requests.length > 0;
   }
@@ -115,7 +113,6 @@ export class Prefetcher {
     return (this.#requeues = requeues);
   }
 
-  /** Like `recall`, but then continues as after a slow job, in case each job makes such a call. */
   giveWay(): Promise<void> | undefined {
     this.#duration = LONGEST_SAMPLE;
     return this.recall();

@@ -1,12 +1,23 @@
 // Hides prefetching from the program's own calls on a queue (rule K35).
 
-import type { Prefetcher } from "./prefetcher.js";
 import { briefly } from "./waiting.js";
+
+/** What the program's calls need from a worker's Prefetcher. */
+export interface Prefetching {
+  /** The batches' requests that are in flight. */
+  readonly requests: Promise<unknown>[];
+  /** The number of prefetched jobs that are running. */
+  readonly running: number;
+  /** Whether the cluster's count of the prefetched jobs may differ from `running`. */
+  readonly busy: boolean;
+  /** Requeues the jobs that have not started, and then continues as after a slow job, in case each job makes such a call. */
+  giveWay(): Promise<void> | undefined;
+}
 
 /** The prefetchers of one client's workers. Their waits are brief, because during an outage the call itself reports the error. */
 export class Prefetchers {
   /** The name of each one's queue. */
-  readonly queues = new Map<Prefetcher, string>();
+  readonly queues = new Map<Prefetching, string>();
 
   /** Waits until the cluster has the outcomes of a queue's finished jobs. It returns undefined if there is nothing to wait for. */
   flush(queue: string): Promise<void> | undefined {
@@ -28,7 +39,7 @@ export class Prefetchers {
     return this.#of(queue).some((each) => each.busy);
   }
 
-  #of(queue: string): Prefetcher[] {
+  #of(queue: string): Prefetching[] {
     return [...this.queues.keys().filter((each) => this.queues.get(each) === queue)];
   }
 }
