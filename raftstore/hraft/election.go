@@ -48,7 +48,7 @@ func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 	sent := time.Now()
 	err := skipDeadConns(func() error { return t.Transport.RequestVote(id, to, a, r) })
 	if err == nil && r.Granted {
-		t.timeouts.backOff(time.Since(sent) * 3 / 2) // if this vote arrived too late, allow more time for the next one
+		t.timeouts.observeVote(sent)
 	}
 	return err
 }

@@ -180,3 +180,34 @@ type noPreVotes struct{ electing }
 func (noPreVotes) RequestPreVote(raft.ServerID, raft.ServerAddress, *raft.RequestPreVoteRequest, *raft.RequestPreVoteResponse) error {
 	return nil
 }
+
+// A slowVoter plays peers that grant the votes of term 3 after 4 s, and no others.
+type slowVoter struct{ electing }
+
+func (s slowVoter) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
+	if a.Term != 3 {
+		return errBroken
+	}
+	time.Sleep(4 * time.Second)
+	return s.electing.RequestVote(id, to, a, r)
+}
+
+// A voter that was down can answer a request from before the previous leader. That says nothing about the next election.
+func TestLateVoteFromBeforeALeaderCausesNoBackoff(t *testing.T) {
+	for _, hadLeader := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			withFollowerConfig(t, new(hrafttest.Disk), func(f *follower, cfg *Config) { cfg.Transport = slowVoter{electing{f.fakeTransport}} }, func(f *follower) {
+				f.wantAppended(f.append(2, 4))
+				usual := f.raft.ReloadableConfig().ElectionTimeout
+				time.Sleep(2 * time.Second)
+				if hadLeader {
+					<-f.sendHeartbeat("n2", 100)
+				}
+				time.Sleep(3 * time.Second)
+				if now := f.raft.ReloadableConfig().ElectionTimeout; (now == usual) != hadLeader {
+					t.Errorf("with a leader in between: %v; the election timeout went from %v to %v", hadLeader, usual, now)
+				}
+			})
+		})
+	}
+}

@@ -39,6 +39,7 @@ type adaptiveTimeouts struct {
 	expiry     *time.Timer // calls the update method when a timeout extension expires
 	peers      map[raft.ServerID]roundTrips
 	heartbeat  time.Time // when the last heartbeat arrived
+	hadLeader  time.Time // when an update last found a leader
 	delayed    time.Time // when a round trip last took much longer than the ones before it
 	backoff    time.Duration
 	backoffEnd time.Time
@@ -104,6 +105,17 @@ func (a *adaptiveTimeouts) observeLeader(r *raft.AppendEntriesRequest) {
 	a.mu.Unlock()
 	if !previous.IsZero() {
 		a.observeRoundTrip(raft.ServerID(r.ID), previous.Add(a.base.HeartbeatTimeout/10))
+	}
+}
+
+// observeVote allows more time for the next vote, in case this one arrived too late. It ignores a request from before the
+// latest leader: a voter that was down answers it when it returns, although elections are fast.
+func (a *adaptiveTimeouts) observeVote(sent time.Time) {
+	a.mu.Lock()
+	isCurrent := !a.hadLeader.After(sent)
+	a.mu.Unlock()
+	if isCurrent {
+		a.backOff(time.Since(sent) * 3 / 2)
 	}
 }
 
@@ -183,7 +195,11 @@ func (a *adaptiveTimeouts) updateLocked() {
 		// measured their latency.
 		remaining += a.maxBackoff
 	}
-	if _, leader := a.raft.LeaderWithID(); role == raft.Follower && leader != "" || remaining <= 0 {
+	_, leader := a.raft.LeaderWithID()
+	if leader != "" {
+		a.hadLeader = time.Now()
+	}
+	if role == raft.Follower && leader != "" || remaining <= 0 {
 		a.backoff, a.backoffEnd = 0, time.Time{}
 	}
 	allowance, lifetime := a.networkAllowance()
