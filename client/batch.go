@@ -19,7 +19,7 @@ type batch struct {
 	outcome *coordv1.Outcome // nil until the cluster has responded
 	overdue *time.Timer      // requeues the elements that have not started in time
 	awaited bool             // a consumer had to wait for the response
-	asked   time.Time
+	asked   time.Time        // when the request was queued
 
 	size    int     // number of elements requested, and then received
 	members []*hold // one per started element; nil once its outcome has been reported

@@ -64,7 +64,7 @@ type prefetcher struct {
 	ackTimer *time.Timer     // sends them
 }
 
-// register lets the session's other calls on the channel find p, until the result is called.
+// register lets the session's other calls on the channel find p, until unregister is called.
 func (p *prefetcher) register(channel string) (unregister func()) {
 	all := p.session.prefetchers
 	p.locked(func() { all[channel] = append(all[channel], p) })
@@ -114,13 +114,14 @@ func (p *prefetcher) observe(d time.Duration) {
 	p.jobTime.Store(max(1, mean+(int64(min(d, longestSample))-mean)/weight))
 }
 
-// numFitting returns how many jobs may be in transit, given that n jobs of this total size took so long to arrive.
+// numFitting returns how many jobs may be in transit, given the count, total size and transfer time of the latest ones.
 func numFitting(n, size int, took time.Duration) int {
 	budget := min(max(float64(size)*float64(maxTransfer)/float64(took+1), minWindowBytes), core.MaxPrefetchBytes)
 	return int(budget) * n / (size + 1)
 }
 
-// noteBacklog starts to prefetch if the ordinary receive r has reported a long enough backlog with a job of this size.
+// noteBacklog starts to prefetch if the ordinary receive r has reported a long enough backlog. The size is that of the
+// element that r received.
 func (p *prefetcher) noteBacklog(r *acquireRequest, backlog, size int) {
 	if backlog < minBacklog || r.ahead == nil {
 		return

@@ -108,8 +108,8 @@ func (a *adaptiveTimeouts) observeLeader(r *raft.AppendEntriesRequest) {
 	}
 }
 
-// observeVote allows more time for the next vote, in case this one arrived too late. It ignores a request from before the
-// latest leader: a voter that was down answers it when it returns, although elections are fast.
+// observeVote allows more time for the next vote, in case this one arrived too late. It ignores a request that was sent
+// before the latest leader was known. A voter that was down answers such a request late, even if elections are fast.
 func (a *adaptiveTimeouts) observeVote(sent time.Time) {
 	a.mu.Lock()
 	isCurrent := !a.hadLeader.After(sent)

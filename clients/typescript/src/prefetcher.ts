@@ -167,7 +167,7 @@ export class Prefetcher implements Prefetching {
   }
 }
 
-/** Returns how many jobs may be in transit, given that so many jobs of this total size took so many ms to arrive. */
+/** Returns how many jobs may be in transit, given the count, total size and transfer time of the latest ones. */
 function fitting(count: number, size: number, ms: number): number {
   const budget = Math.min(Math.max((size * MAX_TRANSFER) / (ms || Number.EPSILON), MIN_WINDOW_SIZE), MAX_WINDOW_SIZE);
   return Math.floor((budget * count) / (size + 1));

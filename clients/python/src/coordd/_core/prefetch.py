@@ -170,7 +170,7 @@ class Prefetcher:
 
 
 def _fitting(count: int, size: int, seconds: float) -> int:
-    """Return how many jobs may be in transit, given that so many jobs of this total size took that long to arrive."""
+    """Return how many jobs may be in transit, given the count, total size and transfer time of the latest ones."""
     budget = min(max(size * _MAX_TRANSFER / (seconds or 1e-9), _MIN_WINDOW_SIZE), _MAX_WINDOW_SIZE)
     return int(budget) * count // (size + 1)
 
